@@ -37,7 +37,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(500);
 pub(crate) enum Command {
     /// Print the address.
     Show(DataDir),
-    /// Give the API an address, in place of the one that it has.
+    /// Set the API's address. This replaces any earlier address.
     Set {
         #[command(flatten)]
         data_dir: DataDir,
@@ -45,7 +45,7 @@ pub(crate) enum Command {
         #[arg(value_name = "IP")]
         address: IpAddr,
     },
-    /// Give the address up. Each member still serves at its own.
+    /// Remove the API's address. Each member still serves the API at the member's own address.
     Remove(DataDir),
 }
 

@@ -23,11 +23,13 @@ const NAMED_MAX: usize = 10;
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Make new authorities, and move all members and nodes to them. Old certificates stay valid. It can be repeated.
+    /// Create new certificate authorities, and switch all members and nodes to them. Old certificates stay valid. You
+    /// can run this command again.
     Start(Waiting),
-    /// Retire the old authorities. This ends all their certificates, and all join tokens. It can be repeated.
+    /// Retire the old authorities. The cluster then refuses all certificates that they signed, and all earlier join
+    /// tokens. You can run this command again.
     Finish(Waiting),
-    /// Show the phase, and the members and nodes that have not followed it.
+    /// Show the rotation's current phase, and the members and nodes that have not reached that phase yet.
     Status(DataDir),
 }
 
@@ -35,10 +37,10 @@ pub(crate) enum Command {
 pub(crate) struct Waiting {
     #[command(flatten)]
     data_dir: DataDir,
-    /// Do not wait for these nodes. One that misses the whole rotation must join again.
+    /// Do not wait for these nodes. A node that misses the whole rotation must join the cluster again.
     #[arg(long, value_name = "NODE", value_delimiter = ',')]
     without: Vec<String>,
-    /// Stop waiting after this time. The cluster stays in its phase.
+    /// Stop waiting after this time. The rotation then stays in its current phase.
     #[arg(long, default_value = "10m", value_parser = parse_lifetime)]
     timeout: Duration,
 }

@@ -45,10 +45,11 @@ pub(crate) struct Create {
     file: PathBuf,
     #[command(flatten)]
     data_dir: DataDir,
-    /// Encrypt with the first key of this file, from `rotate encryption-key` [default: the key of scheduled backups].
+    /// Encrypt with the first key of this file. `rotate encryption-key` creates such a file
+    /// [default: the key of scheduled backups].
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Take this member's own state, which may lack the latest writes. This needs no quorum.
+    /// Back up this member's own copy of the data, which may lack the latest writes. This needs no quorum.
     #[arg(long)]
     stale: bool,
 }
@@ -71,7 +72,8 @@ pub(crate) struct Restore {
     /// If the data directory holds a stopped member of the same cluster, move that member's files aside.
     #[arg(long)]
     replace: bool,
-    /// All nodes are gone, with their disks: forget them, and restore the claims from their VolumeBackups.
+    /// Use this if all nodes and their disks are lost. Forget the nodes, and restore the claims from their
+    /// VolumeBackups.
     #[arg(long)]
     lost_site: bool,
 }

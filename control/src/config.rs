@@ -30,8 +30,8 @@ pub(crate) struct Config {
     pub(crate) cluster: Cluster,
     /// This member's identity.
     pub(crate) member: Member,
-    /// Optional settings. The flag of `run` with the same name overrides a key. A joining member
-    /// does not inherit them.
+    /// Optional settings. If you pass `run` a flag with the same name as a key, the flag wins. A member that joins does
+    /// not inherit these settings from the other members.
     #[serde(default, skip_serializing_if = "Options::is_empty")]
     pub(crate) options: Options,
 }
@@ -39,11 +39,11 @@ pub(crate) struct Config {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Cluster {
-    /// A random id. Members refuse a member that has another one.
+    /// A random id. Members refuse to work with a member that has a different cluster id.
     pub(crate) id: String,
     /// The range of all pods' addresses, or one of each family.
     pub(crate) cluster_cidr: FamilyRanges,
-    /// The ranges of ClusterIPs, of the same families in the same order.
+    /// The ranges of ClusterIPs. They must have the same IP families as `cluster_cidr`, in the same order.
     pub(crate) service_cidr: FamilyRanges,
     /// The ranges of addresses for Services of type LoadBalancer.
     pub(crate) vip_pools: Vec<IpNetwork>,
@@ -60,7 +60,8 @@ pub(crate) struct Member {
     pub(crate) id: u64,
     /// The address that all of the member's ports listen on.
     pub(crate) advertise: IpAddr,
-    /// The URL of the member that this one joined through. Only its first start needs that member.
+    /// The URL of the member that this one joined through. That member is needed only when this member starts for the
+    /// first time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) join_through: Option<String>,
 }

@@ -29,7 +29,7 @@ const NAME_BYTES_MAX: usize = 64;
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Print a kubeconfig for a user, and give it a role.
+    /// Give a user a role, and print a kubeconfig for that user.
     Create(Create),
 }
 

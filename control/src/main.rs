@@ -61,7 +61,7 @@ enum Command {
     /// List and change the members of the control plane.
     #[command(subcommand)]
     Member(member::Command),
-    /// Manage the one address at which the nodes pass clients to a healthy member.
+    /// Manage the API's single address. The nodes forward connections to this address to a healthy member.
     #[command(subcommand)]
     ApiAddress(api_address::Command),
     /// Manage the tokens with which machines join.
@@ -95,11 +95,11 @@ enum Rotate {
     SigningKey {
         #[command(flatten)]
         data_dir: DataDir,
-        /// End all tokens that earlier keys have signed.
+        /// Revoke all tokens that earlier keys have signed, so that they stop working at once.
         #[arg(long)]
         revoke: bool,
     },
-    /// Add a key for a member's store to a key file, or make that file.
+    /// Add a new key to the key file that encrypts a member's store. If the file does not exist, create it.
     EncryptionKey {
         /// The file that `run --encryption-key-file` names.
         file: PathBuf,
@@ -133,14 +133,14 @@ struct Init {
     /// default family of Services.
     #[arg(long, default_value = "10.244.0.0/16", value_name = "CIDR[,CIDR]")]
     cluster_cidr: FamilyRanges,
-    /// The range of ClusterIPs, of the same families.
+    /// The range of ClusterIPs. It must have the same IP families as the range of the pods.
     #[arg(long, default_value = "10.96.0.0/16", value_name = "CIDR[,CIDR]")]
     service_cidr: FamilyRanges,
     /// A range of addresses for Services of type LoadBalancer; may be given several times.
     #[arg(long = "vip-pool", value_name = "CIDR", value_delimiter = ',')]
     vip_pools: Vec<IpNetwork>,
-    /// One address for the API, at which the nodes pass clients to a healthy member: an unused address of the nodes'
-    /// segment, or one that is routed to the nodes.
+    /// A single address for the API. The nodes forward its connections to a healthy member. Use an unused address of
+    /// the nodes' network segment, or an address that is routed to the nodes.
     #[arg(long, value_name = "IP")]
     api_address: Option<IpAddr>,
     /// A further DNS name or IP address for this member's API certificate; may be given several times.
@@ -158,8 +158,8 @@ struct Join {
     /// A member to join through, as IP:6444; several are tried in order.
     #[arg(long, value_name = "IP:PORT", value_delimiter = ',', required = true, value_parser = server)]
     server: Vec<std::net::SocketAddr>,
-    /// The name or id of a member that this one replaces, once it has copied the data. A member at the same address
-    /// is always replaced.
+    /// The name or id of a member to replace. That member is removed once the new member has copied the data. A member
+    /// at the same address is always replaced.
     #[arg(long, value_name = "MEMBER")]
     replace: Option<String>,
     /// A further DNS name or IP address for this member's API certificate; may be given several times.
@@ -183,7 +183,8 @@ struct TokenCreate {
     /// The role that the token allows a machine to join in: node or control.
     #[arg(long, default_value = "node", value_parser = parse_role)]
     role: fairlead_pki::Role,
-    /// Make the token good for this node's name alone, even if the node exists. The join ends its earlier certificates.
+    /// Make the token valid only for a node with this name, even if that node already exists. The join revokes all
+    /// earlier certificates for that name.
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
     /// Let only one machine join with the token.

@@ -40,7 +40,7 @@ pub(crate) enum Command {
         #[arg(short, long, default_value = "table")]
         output: Output,
     },
-    /// Remove a member for good, unless the quorum would be lost.
+    /// Remove a member permanently. The command refuses if the control plane would lose its quorum.
     Remove {
         #[command(flatten)]
         data_dir: DataDir,
@@ -54,7 +54,8 @@ pub(crate) enum Command {
         /// Its name or id [default: any voter that is up to date].
         member: Option<String>,
     },
-    /// Make this stopped member the only one, after the quorum is lost for good. Writes that it lacks are lost.
+    /// Recover from a permanent loss of the quorum, by making this member the only member. The member must be stopped.
+    /// Any writes that this member has not received are lost.
     ForceNewCluster {
         #[command(flatten)]
         data_dir: DataDir,

@@ -92,10 +92,11 @@ options! {
         /// The accepted signature algorithms, separated by commas [default: RS256].
         #[arg(long, value_name = "ALGORITHMS")]
         oidc_signing_algs: Option<String>,
-        /// Encrypt the store's files with the keys in this file, from `rotate encryption-key`.
+        /// Encrypt the store's files with the keys in this file. `rotate encryption-key` creates such a file.
         #[arg(long, value_name = "FILE")]
         encryption_key_file: Option<PathBuf>,
-        /// Refuse growth once the stored objects have this size, in MiB [default: 2048].
+        /// Once the stored objects reach this total size in MiB, refuse writes that would increase the size
+        /// [default: 2048].
         #[arg(long, value_name = "MB")]
         store_quota_mb: Option<u32>,
         /// Write a backup this often, as 30m, 12h or 7d; 0 writes none [default: 12h].
@@ -107,7 +108,8 @@ options! {
         /// Write the scheduled backups to this directory [default: backups in the data directory].
         #[arg(long, value_name = "DIR")]
         backup_dir: Option<PathBuf>,
-        /// Encrypt backups with the first key of this file, from `rotate encryption-key` [default: the store's key file].
+        /// Encrypt backups with the first key of this file. `rotate encryption-key` creates such a file
+        /// [default: the store's key file].
         #[arg(long, value_name = "FILE")]
         backup_key_file: Option<PathBuf>,
         /// Upload the scheduled backups to this bucket, as `https://HOST/BUCKET/FOLDER`; the folder is optional.
@@ -119,7 +121,8 @@ options! {
         /// The bucket's region [default: us-east-1].
         #[arg(long, value_name = "REGION")]
         backup_s3_region: Option<String>,
-        /// Send requests to BUCKET.HOST, for a server that takes no bucket in the path [default: false].
+        /// Send requests to BUCKET.HOST, for a server that does not accept the bucket's name in the path
+        /// [default: false].
         #[arg(long, value_name = "BOOL")]
         backup_s3_virtual_hosted: Option<bool>,
         /// The authority that signs the S3 server's certificate [default: the machine's authorities].
@@ -128,10 +131,11 @@ options! {
         /// A KubeSchedulerConfiguration with the scheduler's profiles [default: default-scheduler alone].
         #[arg(long, value_name = "FILE")]
         scheduler_config_file: Option<PathBuf>,
-        /// Give the items of every list a kind and an apiVersion, not only those of custom kinds [default: false].
+        /// Add a kind and an apiVersion to each item of every list that the API returns. Otherwise only the items of
+        /// custom kinds have these fields [default: false].
         #[arg(long, value_name = "BOOL")]
         kind_in_list_items: Option<bool>,
-        /// The key of an object's label that /metrics/state shows; may be given several times.
+        /// The key of a label to include in the objects' metrics at /metrics/state; may be given several times.
         #[arg(long, value_name = "KEY", value_delimiter = ',')]
         metric_labels: Option<Vec<String>>,
     }

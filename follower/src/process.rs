@@ -43,8 +43,8 @@ pub struct Options {
     /// The Unix socket at which the agent sends the pipelines.
     #[arg(long, value_name = "PATH")]
     socket: PathBuf,
-    /// The folder for the positions in the logs, and for the last pipelines, which include credentials. The positions in
-    /// claims go to `DIR.claims`.
+    /// The folder for the positions in the logs, and for the last pipelines, which include credentials. The positions
+    /// in log files on PersistentVolumeClaims are stored in `DIR.claims`.
     #[arg(long, value_name = "DIR")]
     state: PathBuf,
     /// A folder with logs; may be given several times. With this flag, the shipper can read no other folder.

@@ -53,15 +53,18 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Make a cluster, with this machine as its first member and node. A second run only does what is missing.
+    /// Create a cluster, with this machine as its first node and as the first member of its control plane. If you run
+    /// the command again, it does only the steps that are missing.
     Init(Init),
-    /// Add this machine to a cluster. A second run only does what is missing.
+    /// Add this machine to a cluster. If you run the command again, it does only the steps that are missing.
     Join(Join),
     /// On a member: make a token, and print the command that joins another machine.
     JoinCommand(JoinCommand),
-    /// Install a release from apt's sources on this machine. If it does not become healthy, the machine goes back.
+    /// Install a release from apt's sources on this machine. If the new release does not become healthy, the machine
+    /// goes back to its former release.
     Upgrade(Upgrade),
-    /// Leave the cluster, and delete this machine's pods, local volumes and data. A pool keeps its volumes.
+    /// Leave the cluster, and delete this machine's pods, local volumes and data. The volumes in the node's storage
+    /// pool are kept.
     Reset(Reset),
     /// Manage the disks of this node's pool of volumes.
     #[command(subcommand)]
@@ -70,7 +73,8 @@ enum Command {
 
 #[derive(Subcommand)]
 enum DiskCommand {
-    /// Give an empty disk to this node's pool. The first disk creates the pool. A second run only does what is missing.
+    /// Give an empty disk to this node's pool. The first disk creates the pool. If you run the command again, it does
+    /// only the steps that are missing.
     Add(AddDisk),
 }
 
@@ -88,14 +92,14 @@ struct Init {
     /// The range of all pods' addresses. For dual stack, give one of each family [default: 10.244.0.0/16].
     #[arg(long, value_name = "CIDR[,CIDR]", value_delimiter = ',')]
     cluster_cidr: Vec<IpNetwork>,
-    /// The range of ClusterIPs, of the same families [default: 10.96.0.0/16].
+    /// The range of ClusterIPs. It must have the same IP families as the range of the pods [default: 10.96.0.0/16].
     #[arg(long, value_name = "CIDR[,CIDR]", value_delimiter = ',')]
     service_cidr: Vec<IpNetwork>,
     /// A range of addresses for Services of type LoadBalancer; may be given several times.
     #[arg(long = "vip-pool", value_name = "CIDR", value_delimiter = ',')]
     vip_pools: Vec<IpNetwork>,
-    /// One address for the API that follows a healthy member: an unused address of the nodes' segment, or one that is
-    /// routed to the nodes.
+    /// A single address for the API, which always leads to a healthy member of the control plane. Use an unused address
+    /// of the nodes' network segment, or an address that is routed to the nodes.
     #[arg(long, value_name = "IP")]
     api_address: Option<IpAddr>,
     /// A further DNS name or IP address for this member's API certificate; may be given several times.
@@ -137,11 +141,11 @@ struct Machine {
     /// The name of this machine's node and member [default: the host name].
     #[arg(long)]
     name: Option<String>,
-    /// The address at which the others reach this machine. For dual stack, add one of the other family [default: the
-    /// source address of the default route; for `join`, of the route to the server].
+    /// The address at which the cluster's other machines reach this machine. For dual stack, add one of the other
+    /// family [default: the source address of the default route; for `join`, of the route to the server].
     #[arg(long = "address", value_name = "IP[,IP]", value_delimiter = ',')]
     addresses: Vec<IpAddr>,
-    /// The address that 1:1 NAT translates to this machine's, such as a cloud's public address. It becomes the Node's
+    /// The machine's outside address if it is behind 1:1 NAT, such as a cloud's public address. It becomes the Node's
     /// `ExternalIP`, and a member puts it into its API certificate.
     #[arg(long, value_name = "IP")]
     external_address: Option<IpAddr>,
@@ -155,10 +159,10 @@ struct Machine {
     /// Only check the machine, and change nothing.
     #[arg(long)]
     check: bool,
-    /// Go on although these checks fail.
+    /// Continue even if these checks fail.
     #[arg(long, value_name = "CHECK", value_delimiter = ',')]
     ignore: Vec<Check>,
-    /// How long to wait for the member, and then for the node.
+    /// How long to wait for the control plane member to become ready, and then for the node.
     #[arg(long, value_name = "SECONDS", default_value_t = 300)]
     timeout: u32,
 }
@@ -192,7 +196,8 @@ struct Upgrade {
     #[arg(long, value_name = "SECONDS", default_value_t = 300)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=3600))]
     timeout: u32,
-    /// Obey the orders of this machine's member and agent. fairlead-upgrade.service runs this.
+    /// Carry out the upgrade steps that this machine's member or agent has requested. fairlead-upgrade.service uses
+    /// this flag.
     #[arg(long, exclusive = true)]
     orders: bool,
 }
@@ -202,7 +207,7 @@ struct Reset {
     /// Do not ask.
     #[arg(short, long)]
     yes: bool,
-    /// Go on even if this member cannot leave its cluster. The other members may then lack a quorum.
+    /// Continue even if this member cannot be removed from the control plane. The other members may then lack a quorum.
     #[arg(long)]
     force: bool,
 }

@@ -42,18 +42,21 @@ pub(crate) enum Command {
     /// Triggers: start a run, or list the last ones.
     #[command(subcommand)]
     Trigger(triggers::Command),
-    /// Tenants: make a namespace fit for a stranger, list such namespaces, or issue a kubeconfig for one.
+    /// Tenants: create a namespace for a user whom you do not trust, list such namespaces, or issue a kubeconfig for
+    /// one.
     #[command(subcommand)]
     Tenant(tenants::Command),
     /// Claims: list them, save them, and restore them from their backups. The default verb is `ls`.
     Volume(Box<volumes::Options>),
     /// Upgrade or reboot the cluster's machines, one at a time. Without a version or --reboot, show the current Upgrade.
     ///
-    /// The leader does the work, so it goes on if this command ends. An installation needs no drain.
+    /// The leader of the control plane does the work, so the Upgrade continues if this command exits. Installing a
+    /// release does not need a drain.
     Upgrade(Box<cluster_upgrade::Options>),
     /// Keep a finding of the doctor from alerting, for a time and with a reason.
     Mute(mute::Options),
-    /// Read the pools, BGP objects and policies of MetalLB, Cilium or Calico, and print Fairlead's. Warns of each setting that is lost.
+    /// Read the pools, BGP objects and policies of MetalLB, Cilium or Calico, and print the equivalent Fairlead
+    /// objects. Warns of each setting that cannot be converted.
     Import(import::Options),
     /// Take over the IngressClass of ingress-nginx or Traefik, with its settings and its address. Names each setting that is lost.
     TakeOver(import::take_over::Options),
@@ -73,7 +76,7 @@ pub(crate) enum Command {
 /// The commands that query agents.
 #[derive(Subcommand)]
 pub(crate) enum ViewCommand {
-    /// Service ports in the maps.
+    /// The Service ports that are programmed into the nodes' eBPF maps.
     #[command(subcommand)]
     Service(ServiceCommand),
     /// The backends of services.
@@ -103,7 +106,8 @@ pub(crate) enum ViewCommand {
     /// Connections in the flow tables, and the history of pods' traffic.
     #[command(subcommand)]
     Flow(FlowCommand),
-    /// Each node's desired generation, applied generation and lag.
+    /// Show each node's desired generation, applied generation and lag. A generation is the version number of the
+    /// node's desired state.
     Status,
     /// Check the whole cluster, and say what is wrong, since when, and what to do. Exits with 1 if a person must act.
     Doctor(doctor::Options),
@@ -114,7 +118,8 @@ pub(crate) enum ViewCommand {
         #[command(subcommand)]
         command: Option<DropCommand>,
     },
-    /// Counters of events other than drops: generated replies, resets, second chances.
+    /// Counters of events other than drops: generated replies, resets, and second chances. A second chance passes a
+    /// packet of an unknown connection on to a backend that may own the connection.
     Counter {
         /// Include counters that are zero.
         #[arg(long)]
@@ -150,7 +155,8 @@ pub(crate) enum ViewCommand {
 /// The option of the commands that can show one namespace's part of a view.
 #[derive(Args)]
 pub(crate) struct Confinement {
-    /// Show only what this namespace's users may see. They get that without the flag, for their context's namespace.
+    /// Show only what this namespace's users may see. Such users get this view without the flag, for the namespace of
+    /// their context.
     #[arg(long, short)]
     pub(crate) namespace: Option<String>,
 }
@@ -197,8 +203,8 @@ pub(crate) enum NodeCommand {
     Ls,
     /// Upgrade the agents one node at a time: cordon, drain, run a command, wait for the node, uncordon.
     ///
-    /// Evictions respect disruption budgets. The walk stops at the first node that does not come back, and leaves
-    /// it cordoned.
+    /// Evictions respect disruption budgets. The command stops at the first node that does not come back, and leaves it
+    /// cordoned.
     Upgrade(upgrade::Options),
 }
 

@@ -30,32 +30,32 @@ const DNS_GRACE_SECONDS_MAX: u32 = 86_400;
 pub(crate) struct Config {
     /// The node's name, unique in the cluster.
     pub(crate) node_name: NodeName,
-    /// The node's address on an uplink. The other nodes reach it there. If it is gone when the agent starts, the one
-    /// new address of its interface takes its place.
+    /// The node's address on an uplink. The other nodes reach it there. If the address no longer exists when the agent
+    /// starts, and its interface has exactly one new address, the agent uses the new address.
     pub(crate) address: IpAddr,
     /// The node's address of the other family, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) other_address: Option<IpAddr>,
-    /// The address that 1:1 NAT translates to one of those two, such as a cloud's public address. It is the Node's
-    /// `ExternalIP`, and Services can have it in `externalIPs`.
+    /// The outside address that 1:1 NAT translates to `address` or `other_address`, such as a cloud's public address.
+    /// It is the Node's `ExternalIP`, and Services can have it in `externalIPs`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) external_address: Option<IpAddr>,
     /// The interfaces that lead to the other nodes, and those on which VIPs are announced.
     pub(crate) uplinks: Vec<String>,
-    /// Interfaces that the agent leaves alone although they have an address, such as `virbr*`. A final `*` matches any
-    /// ending. Node ports, masquerading and NodePolicies do not hold there.
+    /// Interfaces that the agent ignores even though they have an address, such as `virbr*`. A final `*` matches any
+    /// ending. Node ports, masquerading and NodePolicies do not apply on these interfaces.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) ignored_interfaces: Vec<String>,
-    /// Members of the control plane. The agent keeps a session with the one that leads. It learns of further members
-    /// from the leader, and keeps those in `members.toml`.
+    /// Members of the control plane. The agent stays connected to the member that is the leader. The agent learns of
+    /// further members from the leader, and stores them in `members.toml`.
     pub(crate) control_endpoints: Vec<SocketAddr>,
     /// Where programs, maps and links are pinned.
     pub(crate) bpffs: PathBuf,
-    /// The cgroup (version 2) whose sockets reach Services.
+    /// Processes in this cgroup (version 2) can connect to Services.
     pub(crate) cgroup: PathBuf,
     /// The name of the cgroup that contains the pods' cgroups.
     pub(crate) cgroup_prefix: String,
-    /// The directory for files that end with a reboot: pods' sockets and network namespaces.
+    /// The directory for files that do not survive a reboot: pods' sockets and network namespaces.
     pub(crate) run_dir: PathBuf,
     /// The directory for containers' logs.
     pub(crate) log_dir: PathBuf,
@@ -68,10 +68,11 @@ pub(crate) struct Config {
     /// For each domain, the DNS servers to ask for the names in it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) dns_stub_domains: BTreeMap<String, Vec<SocketAddr>>,
-    /// The addresses of names outside the cluster that the node answers itself.
+    /// Fixed addresses for names outside the cluster. The node's DNS server answers queries for these names itself.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) dns_hosts: BTreeMap<String, Vec<IpAddr>>,
-    /// How long an address stays open after its TTL, for a name in an egress rule. At most 86400.
+    /// If an egress rule allows a DNS name, pods may still connect to the name's addresses for this long after their
+    /// TTL has expired. At most 86400.
     #[serde(
         default = "default_dns_grace_seconds",
         skip_serializing_if = "is_default_dns_grace_seconds"
@@ -95,16 +96,16 @@ pub(crate) struct Config {
     /// Limits on tracked flows.
     #[serde(default, skip_serializing_if = "Flows::is_default")]
     pub(crate) flows: Flows,
-    /// Whether uplinks may run XDP. Otherwise TC does the same work with more CPU time.
+    /// Whether uplinks may run XDP. If false, programs at the TC hook do the same work, and use more CPU time.
     #[serde(default = "default_xdp", skip_serializing_if = "is_default_xdp")]
     pub(crate) xdp: bool,
-    /// Whether the node counts its pods' traffic, and keeps a day of it for `netctl flow history`.
+    /// Whether the node counts its pods' traffic, and keeps the counts for one day for `netctl flow history`.
     #[serde(
         default = "default_flow_history",
         skip_serializing_if = "is_default_flow_history"
     )]
     pub(crate) flow_history: bool,
-    /// How the node pulls and collects images.
+    /// How the node pulls images, and when it deletes unused images.
     #[serde(default, skip_serializing_if = "Settings::is_default")]
     pub(crate) images: Settings,
     /// Labels that the agent puts on its Node at every start.

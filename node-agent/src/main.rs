@@ -102,15 +102,15 @@ impl Cli {
 enum Command {
     /// Make this host a node of a cluster.
     Join(Box<Join>),
-    /// Get a new certificate for a node that was deleted, was off for too long, or has missed a
-    /// rotation. Its settings, images and volumes stay.
+    /// Get a new certificate for a node that was deleted, was off for too long, or has missed a rotation of the
+    /// certificate authorities. The node's settings, images and volumes stay.
     Rejoin(Rejoin),
-    /// Run the agent until it is told to stop. Pods and traffic outlive it.
+    /// Run the agent until it is told to stop. Pods keep running and traffic keeps flowing after the agent has stopped.
     Run(DataDir),
     /// Check agent.toml and the pods' shims before a restart or an upgrade, and change nothing.
     Check(DataDir),
-    /// Balance the services in a file, without a control plane. Changes to the file take effect at
-    /// once, and traffic outlives the agent.
+    /// Balance the services in a file, without a control plane. Changes to the file take effect at once. Traffic keeps
+    /// flowing after the agent has stopped.
     Standalone(Standalone),
     /// Serve this node's images to the cluster's other nodes, over TLS with the nodes' certificates.
     Registry(Registry),
@@ -138,8 +138,8 @@ struct Standalone {
 
 #[derive(Subcommand)]
 enum StandaloneVerb {
-    /// Print a standalone file for a configuration of keepalived or ipvsadm, and name each line that
-    /// is not carried over.
+    /// Convert a configuration of keepalived or ipvsadm into a standalone file, and print that file. Also report each
+    /// line that cannot be converted.
     Import(import::Import),
 }
 
@@ -184,7 +184,7 @@ struct Join {
         required = true
     )]
     addresses: Vec<IpAddr>,
-    /// The address that 1:1 NAT translates to this node's, such as a cloud's public address.
+    /// The node's outside address if it is behind 1:1 NAT, such as a cloud's public address.
     #[arg(long, value_name = "IP")]
     external_address: Option<IpAddr>,
     /// An interface that packets for VIPs arrive on; may be given several times.
@@ -199,14 +199,14 @@ struct Join {
     /// Where programs, maps and links are pinned. The agent mounts a bpf file system if needed.
     #[arg(long, default_value = "/sys/fs/bpf/fairlead")]
     bpffs: PathBuf,
-    /// The cgroup (version 2) whose sockets reach Services. The default is the root cgroup, which is
+    /// Processes in this cgroup (version 2) can connect to Services. The default is the root cgroup, which is
     /// /sys/fs/cgroup/unified if that exists.
     #[arg(long, default_value_os_t = default_cgroup())]
     cgroup: PathBuf,
     /// The name of the cgroup that contains the pods' cgroups.
     #[arg(long, default_value = "fairlead")]
     cgroup_prefix: String,
-    /// The directory for files that end with a reboot: pods' sockets and network namespaces.
+    /// The directory for files that do not survive a reboot: pods' sockets and network namespaces.
     #[arg(long, default_value = "/run/fairlead")]
     run_dir: PathBuf,
     /// The directory for containers' logs, in Kubernetes' layout.

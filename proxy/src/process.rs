@@ -72,10 +72,11 @@ pub struct Options {
     /// The folder of the sockets through which the VPCs are reached [default: dial from this network namespace].
     #[arg(long = "legs", value_name = "DIR")]
     connectors: Option<PathBuf>,
-    /// How long connections run on after their listener or this process was told to end.
+    /// How long open connections may continue after their listener was removed, or after this process was told to stop.
     #[arg(long, value_name = "SECONDS", default_value_t = 900)]
     drain_seconds: u32,
-    /// The memory beyond which the largest clients lose connections [default: a quarter of the machine's, or more on a small one].
+    /// If the proxy uses more memory than this, it closes connections of the clients that use the most memory
+    /// [default: a quarter of the machine's, or more on a small one].
     #[arg(long, value_name = "MIB")]
     memory_mib: Option<u32>,
 }

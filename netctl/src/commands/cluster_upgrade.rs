@@ -51,7 +51,7 @@ pub(crate) struct Options {
     /// The window's time zone, such as Europe/Berlin; UTC unless given.
     #[arg(long, value_name = "NAME", requires = "window")]
     time_zone: Option<String>,
-    /// How long a machine runs after its return, before the next turn; 10 unless given.
+    /// How long to wait after a machine has come back, before starting on the next machine; 10 unless given.
     #[arg(long, value_name = "SECONDS", requires = "new")]
     settle: Option<i32>,
     /// Install without a new backup of the control plane.
@@ -63,7 +63,8 @@ pub(crate) struct Options {
     /// Only print the order of the machines, what the release changes for your objects, and the pods that reboots would interrupt.
     #[arg(long, requires = "new")]
     dry_run: bool,
-    /// Do not ask on a terminal before an upgrade that changes something for your objects.
+    /// Do not ask for confirmation. Without this flag, netctl asks on a terminal if the upgrade changes something for
+    /// your objects.
     #[arg(long, short = 'y', requires = "release")]
     yes: bool,
     /// Return once the Upgrade exists.
@@ -72,13 +73,13 @@ pub(crate) struct Options {
     /// Follow the current Upgrade to its end, and exit with 1 unless it succeeds.
     #[arg(long, conflicts_with_all = ["new", "pause", "cancel"])]
     wait: bool,
-    /// Let the current Upgrade begin nothing new.
+    /// Pause the current Upgrade, so that it starts no further step.
     #[arg(long)]
     pause: bool,
-    /// Let it go on.
+    /// Resume the paused Upgrade.
     #[arg(long)]
     resume: bool,
-    /// Delete it. A machine finishes an installation or a reboot that it has begun.
+    /// Delete the current Upgrade. A machine finishes an installation or a reboot that it has begun.
     #[arg(long)]
     cancel: bool,
 }

@@ -25,7 +25,7 @@ use crate::{
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Only this namespace. It needs no more than the right to list pods there.
+    /// Only this namespace. For this, you need only the permission to list pods in the namespace.
     #[arg(long, short, value_name = "NAMESPACE")]
     namespace: Option<String>,
     /// Also write a tar.gz for a bug report, without secrets [default: fairlead-TIME.tar.gz].

@@ -16,7 +16,8 @@ use crate::{commands::doctor, global::Global, output, source::Source};
 pub(crate) struct Options {
     /// The finding's check, such as CrashLoop.
     check: String,
-    /// Its subject, such as deployment/web or node/a; all of the namespace unless given.
+    /// The object that the finding is about, such as deployment/web or node/a. Defaults to all objects of the
+    /// namespace.
     #[arg(value_name = "KIND/NAME")]
     subject: Option<String>,
     /// The subject's namespace; the context's unless given. Nodes and members need none.
@@ -25,7 +26,7 @@ pub(crate) struct Options {
     /// For how long, such as 2h or 7d.
     #[arg(long = "for", value_name = "DURATION", value_parser = end)]
     until: Timestamp,
-    /// Why nobody needs to act. The finding shows it.
+    /// Why nobody needs to act. This text is shown with the finding.
     #[arg(long, value_name = "TEXT")]
     reason: String,
 }

@@ -41,7 +41,8 @@ pub(crate) struct Options {
     /// Add a policy that isolates all other pods of the namespace, including future ones.
     #[arg(long)]
     default_deny: bool,
-    /// Write the policies even if some nodes give no history. They may deny the traffic of those nodes' pods.
+    /// Write the policies even if some nodes return no flow history. The policies may then deny the traffic of those
+    /// nodes' pods.
     #[arg(long)]
     partial: bool,
 }

@@ -48,8 +48,8 @@ const COLUMNS: &[Column<Row>] = &[
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Create a namespace that is fit for a stranger, and write a kubeconfig for it. With -o yaml or -o json, only
-    /// print the objects.
+    /// Create a namespace that isolates a user whom you do not trust, and write a kubeconfig for it. With -o yaml or -o
+    /// json, only print the objects.
     Create {
         #[command(flatten)]
         tenant: Box<Tenant>,

@@ -38,8 +38,8 @@ struct Packet {
     /// The sending pod, NAMESPACE/NAME. The trace follows the packet to the receiving node.
     #[arg(long, value_name = "POD", conflicts_with_all = ["from", "vlan", "interface", "node"])]
     from_pod: Option<String>,
-    /// The destination, such as a VIP and port. With --from-pod, also NAMESPACE/NAME:PORT of a
-    /// Service or a pod. A packet needs it.
+    /// The destination, such as a VIP and port. With --from-pod, also NAMESPACE/NAME:PORT of a Service or a pod. This
+    /// flag is required to trace a packet.
     #[arg(long, value_name = "ADDRESS:PORT", required_unless_present = "url")]
     to: Option<String>,
     /// The protocol. An icmp packet is an echo request. With sctp, --syn sends an INIT, --fin a SHUTDOWN and --rst an ABORT.

@@ -46,7 +46,8 @@ pub(crate) struct Options {
     /// The digest of the image to set.
     #[arg(long)]
     digest: Option<String>,
-    /// Any text. A command that repeats it starts no second run, and shows the first.
+    /// Any text that identifies this request. If you repeat the command with the same id, it shows the first run and
+    /// starts no new run.
     #[arg(long)]
     id: Option<String>,
     /// Wait for the result, and exit with 1 unless the run succeeds.

@@ -35,7 +35,8 @@ pub(crate) struct Options {
     /// A shell command that installs the new agent and restarts it. It runs here, with NODE and NODE_ADDRESS set.
     #[arg(long, value_name = "COMMAND")]
     exec: String,
-    /// The new version. Nodes that have it are skipped, and the others must come back with it.
+    /// The new version. Nodes that already run this version are skipped. Every other node must run this version when it
+    /// comes back.
     #[arg(long, value_name = "VERSION", value_parser = Version::of_program)]
     to: Option<Version>,
     /// Leave all pods where they are. They go on running while their agent restarts.
@@ -50,7 +51,8 @@ pub(crate) struct Options {
     /// How long a node must stay healthy before the next one begins.
     #[arg(long, value_name = "SECONDS", default_value_t = 5)]
     settle: u32,
-    /// Do not ask on a terminal before an upgrade that changes something for your objects.
+    /// Do not ask for confirmation. Without this flag, netctl asks on a terminal if the upgrade changes something for
+    /// your objects.
     #[arg(long, short = 'y')]
     yes: bool,
 }

@@ -35,7 +35,7 @@ enum Command {
     Ls(list::Scope),
     /// Save a claim now, and print the backup's id.
     Backup(backup::Options),
-    /// Read a claim's backups back. Exits with 1 if they are damaged.
+    /// Check a claim's backups by reading the stored data. Exits with 1 if they are damaged.
     Check(backup::Options),
     /// List a claim's backups.
     Backups(runs::Saved),
@@ -55,9 +55,9 @@ enum Command {
         /// The claim.
         claim: String,
     },
-    /// Move a claim, or one copy of its replicated volume, to --node, or a claim to another class.
+    /// Move a claim to the node in --node, or to another StorageClass. For a replicated volume, --node moves one copy.
     Move(relocate::Options),
-    /// Go on with the copy on --node, although it may lack writes.
+    /// Make the copy on --node the volume's primary copy, although it may lack some writes.
     Promote(record::Promotion),
 }
 

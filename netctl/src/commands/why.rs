@@ -27,7 +27,7 @@ pub(crate) struct Options {
     /// An object of any kind, such as `deployment/web`, or a URL, such as `https://shop.example/cart`.
     #[arg(value_name = "KIND/NAME|URL")]
     thing: String,
-    /// The namespace. Defaults to the context's. A URL is looked for in all that you may read.
+    /// The namespace. Defaults to the context's. A URL is looked up in all namespaces that you may read.
     #[arg(long, short, value_name = "NAMESPACE")]
     namespace: Option<String>,
 }

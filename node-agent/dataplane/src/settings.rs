@@ -21,7 +21,8 @@ pub struct Flows {
     connections: Option<Capacity<16_384>>,
     /// The most new flow entries per second; 0 means no limit.
     notes_per_second: u32,
-    /// The percentage that one service may use of the space that other services leave free.
+    /// Limits one service's share of the flow table. The service may use this percentage of the space that the other
+    /// services leave free.
     service_share: Percent,
 }
 

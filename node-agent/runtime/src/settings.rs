@@ -28,7 +28,8 @@ pub struct Settings {
     pub allowed_unsafe_sysctls: Vec<String>,
     /// How much containers may swap [default: as much as the kernel allows].
     pub swap: Option<Swap>,
-    /// With cgroup v2 alone, let the OOM killer end one process instead of its whole container.
+    /// Let the OOM killer kill a single process instead of the whole container. This applies only to machines that use
+    /// only cgroup v2.
     pub single_process_oom_kill: bool,
     /// Whether a container stays on the NUMA node of its devices.
     pub topology: Topology,
@@ -46,13 +47,14 @@ pub struct Settings {
     pub cni_conf_dir: PathBuf,
     /// The directory of the CNI's plugins.
     pub cni_bin_dir: PathBuf,
-    /// Give pods the networks that their annotation `k8s.v1.cni.cncf.io/networks` names. Turn it off only if Multus
-    /// does that on this node, because no grant is checked then.
+    /// Give pods the networks that their annotation `k8s.v1.cni.cncf.io/networks` names. Turn this off only if Multus
+    /// attaches these networks on this node. When it is off, the agent does not check whether a pod has been granted a
+    /// network.
     pub further_networks: bool,
-    /// The node is under pressure, and evicts pods, while less than a threshold is available. A
+    /// While the available amount of a resource is below its threshold, the node is under pressure and evicts pods. A
     /// threshold of 0 turns its check off.
     pub eviction: Eviction,
-    /// The bounds for the logs of deleted pods and of containers' earlier runs. The oldest go first.
+    /// Limits for keeping the logs of deleted pods and of containers' earlier runs. The oldest logs are deleted first.
     pub kept_logs: KeptLogs,
     /// How long pods may delay the machine's shutdown. If both times are 0, they do not delay it.
     pub shutdown: Shutdown,
@@ -94,7 +96,7 @@ pub struct Eviction {
     pub processes_percent: u8,
     /// How often the agent checks. It evicts at most one pod each time.
     pub period_seconds: NonZero<u32>,
-    /// How long a condition stays after the pressure has ended.
+    /// How long the Node keeps a pressure condition after the pressure has ended.
     pub hold_seconds: u32,
 }
 
@@ -102,9 +104,9 @@ pub struct Eviction {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct KeptLogs {
-    /// How long a log stays. With 0, it stays only until the pipelines have sent it.
+    /// How long a log is kept. With 0, a log is kept only until the log pipelines have sent it.
     pub hours: u32,
-    /// How long a log stays that a pipeline has not sent, if that is longer.
+    /// How long a log is kept if a log pipeline has not sent it yet. This applies only if it is longer than `hours`.
     pub unsent_hours: u32,
     /// The disk space of all kept logs, as a quantity.
     pub size: String,
@@ -128,8 +130,8 @@ pub struct Shutdown {
 pub struct RuntimeSettings {
     /// The runtime's Unix socket.
     pub socket: PathBuf,
-    /// One of the runtime's own handlers. Several tables may share a socket [default: the runtime's
-    /// default].
+    /// One of the runtime's own handlers. Several `runtimes` tables may name the same socket
+    /// [default: the runtime's default].
     #[serde(default)]
     pub handler: String,
 }

@@ -72,7 +72,7 @@ pub(crate) struct File {
     /// Protects this machine and all its services against floods.
     #[serde(default)]
     pub(crate) floods: Option<Floods>,
-    /// Shares VIPs with other machines by VRRP. With services, it needs `node.hash_seed`.
+    /// Shares VIPs with other machines by VRRP. If the file also has services, you must set `node.hash_seed`.
     #[serde(default)]
     pub(crate) failover: Option<Spanned<Failover>>,
     /// Announces VIPs to routers by BGP.
@@ -90,14 +90,16 @@ pub struct Node {
     /// The machine's name in logs [default: the host name].
     #[serde(default = "host_name", deserialize_with = "or::host_name")]
     pub name: String,
-    /// The machine's address on the first uplink: the source of encapsulated and translated packets.
-    /// If it is gone when the agent starts, the one new address of its interface takes its place.
+    /// The machine's address on the first uplink: the source of encapsulated and translated packets. If the address no
+    /// longer exists when the agent starts, and its interface has exactly one new address, the agent uses the new
+    /// address.
     pub address: IpAddr,
     /// Its address of the other family, if it has one.
     #[serde(default)]
     pub other_address: Option<IpAddr>,
-    /// At most one address per family that replaces this machine's own as the source of translated
-    /// and encapsulated packets. A virtual router moves it, so that nat flows survive a takeover.
+    /// Source addresses for translated and encapsulated packets, in place of this machine's own address. Give at most
+    /// one for each IP family. A virtual router moves the address to the new master, so that `nat` flows survive a
+    /// failover.
     #[serde(default)]
     pub(crate) shared_addresses: Vec<IpAddr>,
     /// The interfaces that receive packets for VIPs and send them to servers. For a tagged VLAN,
@@ -122,7 +124,7 @@ pub struct Node {
     /// Limits on tracked flows.
     #[serde(default, deserialize_with = "or::default")]
     pub(crate) flows: Flows,
-    /// Whether uplinks may run XDP. Otherwise TC does the same work with more CPU time.
+    /// Whether uplinks may run XDP. If false, programs at the TC hook do the same work, and use more CPU time.
     #[serde(default = "default_xdp", deserialize_with = "or::default_xdp")]
     pub(crate) xdp: bool,
 }
@@ -158,11 +160,11 @@ pub(crate) struct Service {
     /// The encapsulation of `tun`. `gue` is variant 1, on UDP port 6080.
     #[serde(default, deserialize_with = "or::default_word")]
     pub(crate) tunnel: Tunnel,
-    /// `always` tracks every flow, even if the table alone would do.
+    /// With `always`, the balancer keeps a record of every flow. With `auto`, it keeps records only when necessary.
     #[serde(default, deserialize_with = "or::default_word")]
     pub(crate) tracking: Tracking,
-    /// Routes QUIC by connection ids of this format: `katran`, `msquic`, or such as `quic-lb config0=3`
-    /// [default: by the flow alone].
+    /// Routes QUIC packets by their connection ids. The value is the format of the ids: `katran`, `msquic`, or a
+    /// QUIC-LB format such as `quic-lb config0=3` [default: by the flow alone].
     #[serde(default)]
     pub(crate) quic: Option<Spanned<String>>,
     /// How long a client keeps its server [default: no affinity].
@@ -190,13 +192,16 @@ pub(crate) struct Service {
     /// The servers' health check. Without it, all servers count as healthy.
     #[serde(default)]
     pub(crate) health: Option<Spanned<Health>>,
-    /// Below this total weight of healthy servers, they get no new connections [default: 1].
+    /// The minimum total weight of healthy servers. Below this weight, the service's servers get no new connections
+    /// [default: 1].
     #[serde(default)]
     pub(crate) quorum: Option<Spanned<u32>>,
-    /// The margin by which the total must fall below or rise above `quorum` [default: 0].
+    /// A margin around `quorum`. The service loses its quorum when the total weight of healthy servers falls below
+    /// `quorum` minus this margin. It regains the quorum when the total reaches `quorum` plus this margin [default: 0].
     #[serde(default)]
     pub(crate) hysteresis: Option<Spanned<u32>>,
-    /// The server that gets new connections below the quorum. It is never checked.
+    /// The server that gets the new connections while the service is below its `quorum`. This server has no health
+    /// check.
     #[serde(default)]
     pub(crate) sorry: Option<Sorry>,
     /// The service's real servers. This key is required.
@@ -301,10 +306,12 @@ pub(crate) struct Backend {
     /// With this many connections, the server gets no new ones [default: no limit].
     #[serde(default)]
     pub(crate) max_connections: Option<Spanned<u32>>,
-    /// A full server gets connections again below this count [default: three quarters of the limit].
+    /// A server that has reached `max_connections` gets new connections again when it has fewer than this many
+    /// [default: three quarters of the limit].
     #[serde(default)]
     pub(crate) resume_below: Option<Spanned<u32>>,
-    /// The server id in its connection ids. Each server of a service with `quic` needs its own.
+    /// The id that this server puts into its QUIC connection ids. If the service sets `quic`, each server needs a
+    /// different id.
     #[serde(default)]
     pub(crate) quic_server_id: Option<Spanned<u64>>,
 }

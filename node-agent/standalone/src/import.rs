@@ -65,8 +65,8 @@ pub struct Import {
     /// instances].
     #[arg(long = "uplink", value_name = "INTERFACE")]
     uplinks: Vec<String>,
-    /// The packets that the firewall gives a mark, such as `1=192.0.2.1:21,30000-31000`; may be
-    /// given several times. Append `/udp` for UDP.
+    /// Says which packets get a firewall mark, because the importer does not read the firewall's rules. An example is
+    /// `1=192.0.2.1:21,30000-31000`; may be given several times. Append `/udp` for UDP.
     #[arg(long = "fwmark", value_name = "MARK=VIP:PORTS")]
     marks: Vec<Mark>,
     /// Selects keepalived's lines that begin with `@ID` [default: the host name].

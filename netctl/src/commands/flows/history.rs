@@ -57,7 +57,8 @@ pub(crate) struct Options {
     /// Only flows that policies in audit mode would deny. With --denied, both kinds.
     #[arg(long)]
     audited: bool,
-    /// Only flows with an end in this namespace, which also holds the workloads of --from and --to.
+    /// Only flows whose client or server is in this namespace. Workloads in --from and --to are also looked up in this
+    /// namespace.
     #[arg(long, short)]
     namespace: Option<String>,
 }

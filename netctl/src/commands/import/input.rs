@@ -15,7 +15,8 @@ pub(super) struct Cluster {
     /// The namespace of policies that name none. Defaults to `default`, with a warning.
     #[arg(long, short, value_name = "NAME")]
     pub(super) namespace: Option<String>,
-    /// The new cluster's ranges for pods. Cilium's rules with addresses need them, because those match no pod.
+    /// The new cluster's ranges for pods. In Cilium, a rule with addresses never matches a pod, so the importer
+    /// excludes these ranges from such rules.
     #[arg(
         long,
         value_name = "CIDR",
@@ -23,7 +24,8 @@ pub(super) struct Cluster {
         requires = "node_cidr"
     )]
     pub(super) cluster_cidr: Vec<IpNetwork>,
-    /// The addresses of the new cluster's nodes, or ranges that hold nothing else. Cilium's rules with addresses match no node either.
+    /// The addresses of the new cluster's nodes, or ranges that hold nothing else. In Cilium, a rule with addresses
+    /// never matches a node, so the importer excludes these addresses from such rules.
     #[arg(
         long,
         value_name = "CIDR",

@@ -38,14 +38,14 @@ const READ: [(&str, &str); 7] = [
 pub(crate) struct Options {
     /// The IngressClass.
     class: String,
-    /// Print the new objects and the losses, and change nothing.
+    /// Print the new objects and the settings that would be lost, and change nothing.
     #[arg(long)]
     dry_run: bool,
     /// Read the class, its controller, and the ConfigMaps, Services and Ingresses from this file instead of the cluster. Implies
     /// --dry-run. `-` is stdin.
     #[arg(long, short, value_name = "FILE")]
     file: Vec<PathBuf>,
-    /// Go on without these settings, although they guard something, and without these Ingresses (`NAMESPACE/NAME`).
+    /// Accept the loss of these security settings or Ingresses, and continue. Name an Ingress as `NAMESPACE/NAME`.
     #[arg(long, value_name = "KEY", value_delimiter = ',')]
     without: Vec<String>,
 }

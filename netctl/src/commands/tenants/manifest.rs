@@ -36,7 +36,8 @@ pub(crate) struct Tenant {
     /// Put it into this VPC, which must exist unless --vpc-cidr is given.
     #[arg(long, value_name = "NAME")]
     vpc: Option<String>,
-    /// Create a VPC and a subnet with this range, one for each family. They are named like the tenant, or by --vpc.
+    /// Create a VPC and a subnet with this range, one for each family. Both get the name in --vpc, or else the tenant's
+    /// name.
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     vpc_cidr: Vec<IpNetwork>,
     /// Change a limit of its quota, such as pods=200 or requests.cpu=16. The amount `none` removes it. May be repeated.

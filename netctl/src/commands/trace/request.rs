@@ -24,7 +24,7 @@ pub(super) struct Request {
     /// One of the request's headers. May be repeated.
     #[arg(long, short = 'H', value_name = "NAME:VALUE", requires = "url")]
     header: Vec<String>,
-    /// The VIP that the URL's host resolves to. Defaults to the one whose listener knows the host best.
+    /// The VIP that the URL's host resolves to. Defaults to the VIP whose listener best matches the host.
     #[arg(long, value_name = "ADDRESS", requires = "url")]
     vip: Option<IpAddr>,
     /// The client's address, which is checked against the rule's networks.

@@ -38,7 +38,8 @@ pub(super) struct Options {
     /// A directory of the volume.
     #[arg(default_value = "/")]
     path: String,
-    /// A backup's id, or a time such as 2030-01-31T12:00:00Z for the last backup until then. Defaults to the newest.
+    /// A backup's id, or a time such as 2030-01-31T12:00:00Z. A time selects the last backup up to that time. Defaults
+    /// to the newest.
     #[arg(long, value_name = "ID|TIME", value_parser = runs::id_or_time)]
     backup: Option<String>,
 }

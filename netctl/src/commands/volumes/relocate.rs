@@ -40,7 +40,7 @@ pub(super) struct Options {
     /// For a replicated volume, the node that gives up its copy. Defaults to the secondary.
     #[arg(long, value_name = "NODE", conflicts_with = "class")]
     from: Option<String>,
-    /// The VolumeBackup through which the data goes. Needed only if several fit.
+    /// The VolumeBackup that is used to transfer the data. Needed only if several VolumeBackups match the claim.
     #[arg(long, value_name = "NAME")]
     volume_backup: Option<String>,
 }

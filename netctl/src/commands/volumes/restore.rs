@@ -28,7 +28,8 @@ pub(super) struct Options {
     /// The new claim's name. Defaults to that of the saved one.
     #[arg(long, value_name = "NAME")]
     to: Option<String>,
-    /// A backup's id, or a time such as 2030-01-31T12:00:00Z for the last backup until then. Defaults to the newest.
+    /// A backup's id, or a time such as 2030-01-31T12:00:00Z. A time selects the last backup up to that time. Defaults
+    /// to the newest.
     #[arg(long, value_name = "ID|TIME", value_parser = runs::id_or_time)]
     backup: Option<String>,
     /// The new claim's size, such as 10Gi. Needed if the saved claim no longer exists.
@@ -40,7 +41,8 @@ pub(super) struct Options {
     /// Make it a block volume. Needed if the saved claim was one, and no longer exists.
     #[arg(long)]
     block: bool,
-    /// Only create the claim, and fill it on the node of its first pod. Otherwise the node may be one that the pod cannot use.
+    /// Only create the claim. The data is restored later, on the node where the claim's first pod is scheduled. Without
+    /// this flag, the restore begins at once, possibly on a node that the pod cannot use.
     #[arg(long)]
     with_pod: bool,
     /// Only create the claim.

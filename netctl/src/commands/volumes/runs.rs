@@ -29,10 +29,11 @@ const OUTAGE_MAX: Duration = Duration::from_secs(60);
 /// The claim that a command is about.
 #[derive(Args)]
 pub(super) struct Saved {
-    /// The claim. The backups of a deleted claim can still be read, and those of another namespace as NAMESPACE/CLAIM.
+    /// The claim. You can still read the backups of a deleted claim. To read the backups of a claim in another
+    /// namespace, write NAMESPACE/CLAIM.
     #[arg(value_parser = source)]
     pub(super) claim: String,
-    /// The VolumeBackup with the destination. Needed only if several fit.
+    /// The VolumeBackup whose destination is used. Needed only if several VolumeBackups match the claim.
     #[arg(long, value_name = "NAME")]
     volume_backup: Option<String>,
 }

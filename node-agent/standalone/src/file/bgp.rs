@@ -12,12 +12,13 @@ use crate::field::{Milliseconds, Seconds, Word};
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Bgp {
-    /// Withdraws all VIPs and keeps the sessions, before work on this machine.
+    /// Withdraws the routes of all VIPs, but keeps the BGP sessions up. Set this before maintenance on this machine.
     #[serde(default, deserialize_with = "or::default")]
     pub(crate) drain: bool,
     /// A router. Set one of `address`, `interface`, `default_gateway` and `kernel_table`.
     pub(crate) peers: Vec<Spanned<BgpPeer>>,
-    /// A choice of VIPs and their attributes. Without any, all peers get all VIPs.
+    /// Selects VIPs to announce, and sets the attributes of their routes. If there are no advertisements, all peers get
+    /// all VIPs.
     #[serde(default)]
     pub(crate) advertisements: Vec<Spanned<BgpAdvertisement>>,
 }
@@ -37,7 +38,8 @@ pub(crate) struct BgpPeer {
     /// The router is this machine's default gateway of that family.
     #[serde(default)]
     pub(crate) default_gateway: Option<Word<GatewayFamily>>,
-    /// A routing table that gets the routes instead of a session, for a machine that runs FRR or BIRD.
+    /// For a machine that runs FRR or BIRD: the number of a kernel routing table. The agent writes the routes into this
+    /// table, and opens no BGP session.
     #[serde(default)]
     pub(crate) kernel_table: Option<u32>,
     /// The router's port [default: `179`].
@@ -55,16 +57,17 @@ pub(crate) struct BgpPeer {
     /// This machine's BGP identifier [default: its IPv4 address, or a hash of its IPv6 address].
     #[serde(default)]
     pub(crate) router_id: Option<IpAddr>,
-    /// A file with the password for TCP-MD5, of at most 80 bytes. A new content restarts the session.
+    /// A file with the password for TCP-MD5, of at most 80 bytes. If the file's content changes, the session restarts.
     #[serde(default)]
     pub(crate) password_file: Option<PathBuf>,
-    /// How long a silent session lasts [default: `90s`].
+    /// How long a session stays up while no message arrives from the router [default: `90s`].
     #[serde(default)]
     pub(crate) hold_time: Option<Seconds>,
-    /// Whether the router is asked to keep the routes of a speaker that restarts [default: `true`].
+    /// Whether the router is asked to keep this machine's routes while this machine's BGP speaker restarts
+    /// [default: `true`].
     #[serde(default)]
     pub(crate) graceful_restart: Option<bool>,
-    /// How long it keeps them [default: `30s`].
+    /// How long the router keeps the routes during such a restart [default: `30s`].
     #[serde(default)]
     pub(crate) graceful_restart_time: Option<Seconds>,
     /// Whether a router of another AS may be more than one hop away.
@@ -107,7 +110,7 @@ pub(crate) struct BgpAdvertisement {
     /// The names of the services whose VIPs are announced [default: all].
     #[serde(default)]
     pub(crate) services: Vec<String>,
-    /// The prefixes that are announced in place of longer VIPs.
+    /// Announces whole prefixes of these lengths in place of the more specific VIPs within them.
     #[serde(default)]
     pub(crate) aggregation: Option<Aggregation>,
     /// Such as `"64512:100"`, `"4200000000:1:2"` or `no-export`.

@@ -32,20 +32,20 @@ pub(crate) struct Failover {
 pub(crate) struct VirtualRouter {
     /// The virtual router's id, from 1 to 255. It is the same on all its machines.
     pub(crate) id: Spanned<u8>,
-    /// Names the router in `groups`, and to notify scripts [default: the id].
+    /// The router's name, which `groups` refers to and which notify scripts receive [default: the id].
     #[serde(default)]
     pub(crate) name: Option<Spanned<String>>,
-    /// The addresses that advertisements list, all of one family. Only the master announces them. An
-    /// entry is a service's VIP, or an address with a prefix length, or has the keys below. The master
-    /// puts the latter two on an interface.
+    /// The addresses that advertisements list, all of one family. Only the master announces them. An entry has one of
+    /// three forms: a service's VIP, an address with a prefix length, or a table with the keys below. With the second
+    /// and third form, the master also adds the address to an interface.
     #[serde(default)]
     pub(crate) vips: Vec<Spanned<Vip>>,
     /// Further addresses of either family that move with `vips`, and that advertisements omit. They are
     /// written like `vips`.
     #[serde(default)]
     pub(crate) unlisted: Vec<Spanned<Vip>>,
-    /// From 1 to 255. The machine with the highest priority becomes the master. No weight changes 255
-    /// [default: `100`].
+    /// From 1 to 255. The machine with the highest priority becomes the master. The weights under `track` do not change
+    /// a priority of 255 [default: `100`].
     #[serde(default)]
     pub(crate) priority: Option<Spanned<u8>>,
     /// VRRP's version: 2 or 3 [default: `3`].
@@ -61,8 +61,8 @@ pub(crate) struct VirtualRouter {
     /// A route of the main table that only the master has.
     #[serde(default)]
     pub(crate) routes: Vec<Spanned<Route>>,
-    /// An interface, a script or a process that this machine needs in order to be the master, or that
-    /// changes its priority. A plain name is an interface.
+    /// An interface, a script or a process that this machine needs in order to be the master, or that changes its
+    /// priority. An entry that is only a name refers to an interface.
     #[serde(default)]
     pub(crate) track: Vec<Spanned<Track>>,
     /// Scripts that run, one after the other, when this machine's role in the router changes.
@@ -71,11 +71,11 @@ pub(crate) struct VirtualRouter {
     /// The other machines' addresses, for advertisements by unicast [default: multicast].
     #[serde(default)]
     pub(crate) peers: Vec<Spanned<IpAddr>>,
-    /// Whether this machine takes the VIPs from a master of lower priority. If it does not, a `weight` under the
-    /// master's `track` moves no VIP [default: `true`].
+    /// Whether this machine takes the VIPs from a master of lower priority. If false, the VIPs stay on the master even
+    /// when a `weight` under its `track` lowers its priority [default: `true`].
     #[serde(default)]
     pub(crate) preempt: Option<bool>,
-    /// How long it leaves them to such a master first [default: no delay].
+    /// How long this machine waits before it takes the VIPs from a master of lower priority [default: no delay].
     #[serde(default)]
     pub(crate) preempt_delay: Option<Spanned<Milliseconds>>,
     /// Version 2's password of up to 8 bytes, which is sent in plain text [default: none].
@@ -89,8 +89,8 @@ pub(crate) struct VirtualRouter {
 pub(crate) struct Vip {
     /// The address, with the prefix length that it gets on the interface.
     pub(crate) address: IpNetwork,
-    /// The interface that gets it. While that is down, this machine is never the master [default: the
-    /// router's].
+    /// The interface that gets the address. While this interface is down, this machine is never the master
+    /// [default: the router's].
     #[serde(default)]
     pub(crate) interface: Option<String>,
     /// The label of an IPv4 address, such as `eth0:1` [default: none].
@@ -123,7 +123,7 @@ pub(crate) struct Route {
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SyncGroup {
-    /// Names the group to notify scripts.
+    /// The group's name, which notify scripts receive.
     pub(crate) name: Spanned<String>,
     /// The `name` of each of its routers.
     pub(crate) routers: Vec<Spanned<String>>,

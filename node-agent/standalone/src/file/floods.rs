@@ -16,7 +16,8 @@ pub(crate) struct PrefixList {
     /// Addresses or prefixes of both families.
     #[serde(default)]
     pub(crate) prefixes: Vec<Spanned<IpNetwork>>,
-    /// A file with more of them, one a line. It is read again when it changes. A relative path starts at this file's folder.
+    /// A file with further addresses or prefixes, one on each line. It is read again when it changes. A relative path
+    /// starts at this file's folder.
     #[serde(default)]
     pub(crate) file: Option<Spanned<PathBuf>>,
     /// The prefixes of both keys, once they are [loaded](crate::floods::load).
@@ -28,19 +29,20 @@ pub(crate) struct PrefixList {
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Floods {
-    /// The lists whose sources are dropped.
+    /// Names of prefix lists. Packets from these sources are dropped.
     #[serde(default)]
     pub(crate) block: Vec<Spanned<String>>,
-    /// The lists outside which all sources are dropped.
+    /// Names of prefix lists. If any are given, a packet is dropped unless its source is in one of them.
     #[serde(default)]
     pub(crate) allow: Vec<Spanned<String>>,
-    /// The lists whose sources the other lists and the limits spare.
+    /// Names of prefix lists. Packets from these sources are exempt from `block`, `allow` and the rate limits.
     #[serde(default)]
     pub(crate) exempt: Vec<Spanned<String>>,
     /// The most TCP connections that one source may open in a second [default: no limit].
     #[serde(default)]
     pub(crate) connections_per_second: Option<Spanned<u32>>,
-    /// The most other packets that one source may send in a second [default: no limit].
+    /// The most packets that one source may send in a second, not counting those that open a TCP connection
+    /// [default: no limit].
     #[serde(default)]
     pub(crate) packets_per_second: Option<Spanned<u32>>,
 }

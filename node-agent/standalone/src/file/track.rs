@@ -18,8 +18,8 @@ pub(crate) struct Track {
     /// A name of processes, as `ps -e` shows it. It is up while one of them runs.
     #[serde(default)]
     pub(crate) process: Option<String>,
-    /// From -254 to 254. A positive weight is added to the priority while this is up, and a negative
-    /// one while it is down. With 0, this machine is never the master while it is down.
+    /// From -254 to 254. A positive weight raises the priority while the tracked item is up. A negative weight lowers
+    /// the priority while the item is down. With 0, this machine is never the master while the item is down.
     #[serde(default)]
     pub(crate) weight: i16,
     /// Swaps up and down.
@@ -31,10 +31,10 @@ pub(crate) struct Track {
     /// A script that takes longer is killed, and has failed [default: `interval`].
     #[serde(default)]
     pub(crate) timeout: Option<Milliseconds>,
-    /// It is up again after this many successes in a row [default: `1`].
+    /// The tracked item counts as up again after this many successes in a row [default: `1`].
     #[serde(default)]
     pub(crate) rise: Option<u32>,
-    /// It is down after this many failures in a row [default: `1`].
+    /// The tracked item counts as down after this many failures in a row [default: `1`].
     #[serde(default)]
     pub(crate) fall: Option<u32>,
     /// The user who runs the script [default: the agent's].
@@ -49,17 +49,17 @@ pub(crate) struct Notify {
     /// A program and its arguments. It runs when this machine has become the master.
     #[serde(default)]
     pub(crate) master: Vec<String>,
-    /// Runs when it has become a backup, also at the agent's start.
+    /// Runs when this machine has become a backup, also at the agent's start.
     #[serde(default)]
     pub(crate) backup: Vec<String>,
-    /// Runs when it can no longer be the master.
+    /// Runs when this machine can no longer be the master.
     #[serde(default)]
     pub(crate) fault: Vec<String>,
     /// Runs when the agent stops, or a reload removes the router or the group.
     #[serde(default)]
     pub(crate) stop: Vec<String>,
-    /// Runs after each of those, with four more arguments: `INSTANCE` or `GROUP`, the name, the role
-    /// in capitals, and the priority.
+    /// Runs after each of the scripts above, with four more arguments: `INSTANCE` or `GROUP`, the name, the role in
+    /// capitals, and the priority.
     #[serde(default)]
     pub(crate) any: Vec<String>,
     /// The user who runs the scripts [default: the agent's].
