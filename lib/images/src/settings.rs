@@ -18,7 +18,7 @@ pub struct Settings {
     /// Patterns of the images that the node may get from registries and mirrors. An empty list
     /// allows none [default: all].
     pub allow: Option<Vec<String>>,
-    /// Nodes that run `fairlead-agent registry`. They are asked first, in order.
+    /// Nodes that run `fairlead-agent registry`. The node asks them for an image first, in this order.
     pub peers: Vec<SocketAddr>,
     /// A request fails if the server sends nothing for this long.
     pub stall_seconds: NonZero<u32>,
@@ -26,13 +26,13 @@ pub struct Settings {
     pub parallel_layers: NonZero<usize>,
     /// A pull fails if the layers that it unpacks have more GiB than this.
     pub unpacked_gib_max: NonZero<u32>,
-    /// A pull fails if those layers have more files than this.
+    /// A pull fails if the layers that it unpacks have more files than this.
     pub unpacked_files_max: NonZero<u32>,
-    /// Collection starts when the disk is this full. 100 turns it off.
+    /// The node starts to delete unused images when this percentage of the disk is used. 100 turns the deletion off.
     pub gc_high_percent: u8,
-    /// Collection ends when the disk is this full.
+    /// The node stops deleting unused images when the disk's use has fallen to this percentage.
     pub gc_low_percent: u8,
-    /// An image that was used more recently is not collected.
+    /// The node does not delete an image that a container has used within this time.
     pub gc_unused_seconds: u32,
     /// How to reach one registry or mirror. `NAME` is its `"HOST[:PORT]"`.
     pub registries: BTreeMap<String, RegistrySettings>,
@@ -79,7 +79,7 @@ pub struct CredentialProvider {
     /// Environment variables in addition to the agent's.
     #[serde(default)]
     pub env: BTreeMap<String, String>,
-    /// Patterns of the images that it is asked about.
+    /// Patterns of the images for which the node asks this plugin.
     pub match_images: Vec<String>,
     /// How long to keep a response that has no `cacheDuration`.
     #[serde(default)]
