@@ -157,7 +157,7 @@ impl Failure {
     pub(crate) fn explain(&self, repository: &str) -> String {
         if self.says("wrong password") {
             return format!(
-                "the password in the Secret's RESTIC_PASSWORD does not open {repository}: set the one of its first backup"
+                "the password in the Secret's RESTIC_PASSWORD does not open {repository}: set the repository's current password"
             );
         }
         if self.is_repository_missing() {
