@@ -87,7 +87,7 @@ impl Home {
                 && entry.file_type().is_ok_and(|kind| kind.is_file())
                 && fs::read_to_string(entry.path()).is_ok_and(|all| {
                     let parts = all.split_once('\n');
-                    parts.is_some_and(|(first, rest)| first == mark(cluster, rest))
+                    parts.is_some_and(|(first, rest)| is_mark(first, cluster, rest))
                 })
         };
         entries.filter(is_ours).map(|entry| entry.path()).collect()
@@ -121,20 +121,46 @@ fn mark(cluster: &str, text: &str) -> String {
     )
 }
 
+/// Whether `line` is the mark of `text`, in this cluster or in the one that it was restored from.
+fn is_mark(line: &str, cluster: &str, text: &str) -> bool {
+    let marked = line.split_once(" Cluster ");
+    let marked = marked.and_then(|(_, rest)| rest.split_once(','));
+    marked.is_some_and(|(id, _)| origin(id) == origin(cluster) && line == mark(id, text))
+}
+
+/// A restore replaces only the part of a cluster's id after the `+`.
+fn origin(cluster: &str) -> &str {
+    cluster.split_once('+').map_or(cluster, |(first, _)| first)
+}
+
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::{PermissionsExt, symlink};
 
     use super::*;
 
+    fn home_in(folder: &Path) -> Home {
+        Home {
+            directory: folder.join(".kube"),
+            uid: geteuid(),
+            gid: getegid(),
+        }
+    }
+
+    #[test]
+    fn file_stays_ours_after_a_restore() {
+        let folder = tempfile::tempdir().unwrap();
+        let home = home_in(folder.path());
+        let file = home.write("x", "one").unwrap();
+        assert_eq!(home.write("x+1", "two").unwrap(), file);
+        home.remove("x+2").unwrap();
+        assert!(!file.exists());
+    }
+
     #[test]
     fn only_our_unchanged_file_is_replaced_or_removed() {
         let folder = tempfile::tempdir().unwrap();
-        let home = Home {
-            directory: folder.path().join(".kube"),
-            uid: geteuid(),
-            gid: getegid(),
-        };
+        let home = home_in(folder.path());
         let path = |name: &str| home.directory.join(name);
         let read = |name: &str| fs::read_to_string(path(name)).unwrap();
         assert_eq!(home.write("x", "one").unwrap(), path("config"));
