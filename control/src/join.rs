@@ -1,5 +1,10 @@
 //! `fairlead-control join`: adds a member to a cluster.
 
+use std::{
+    io::ErrorKind,
+    net::{SocketAddr, TcpListener},
+};
+
 use anyhow::{Context, ensure};
 use fairlead_pki::JoinToken;
 use fairlead_store::{MemberId, NamedMember};
@@ -14,14 +19,19 @@ use crate::{
     options::Options,
 };
 
+/// Follows the command that starts a member by hand.
+pub(crate) const START_BY_SYSTEMD: &str =
+    "If you installed the packages, run this instead:\n    systemctl enable --now fairlead-control";
+
 pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
     let options = Options::with_tls_san(join.tls_san)?;
+    check_free(SocketAddr::new(join.member.advertise, API_PORT))?;
     let layout = Layout::new(&join.member.data_dir.data_dir);
     layout.create()?;
     let token: JoinToken = join.token.parse().context("--token")?;
     let response = fairlead_client::join(&join.server, &token, &join.member.name, "").await?;
     let bundle: MemberBundle = serde_json::from_slice(&response.member_bundle_json)
-        .context("the answer of the control plane cannot be read: is it of another version?")?;
+        .context("the response of the control plane cannot be read: is it of another version?")?;
     let authorities = Authorities::of(bundle.trust()?)?;
     let config = Config {
         cluster: bundle.cluster,
@@ -48,9 +58,19 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
     authorities.write_admin(&layout.admin_kubeconfig(), &server)?;
     layout.save_config(&config)?;
     eprintln!(
-        "This host is a member of cluster {}. Start it:\n    fairlead-control run --data-dir {}",
+        "This host is a member of cluster {}. Start it:\n    fairlead-control run --data-dir {}\n{START_BY_SYSTEMD}",
         config.cluster.id,
         join.member.data_dir.data_dir.display(),
+    );
+    Ok(())
+}
+
+/// A member that still runs here would go on under its old id, and the new one would never start.
+fn check_free(address: SocketAddr) -> anyhow::Result<()> {
+    let is_taken = TcpListener::bind(address).is_err_and(|it| it.kind() == ErrorKind::AddrInUse);
+    ensure!(
+        !is_taken,
+        "a program already listens at {address}: if it is this machine's former member, stop it first"
     );
     Ok(())
 }
@@ -79,6 +99,14 @@ fn replaced(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn running_member_is_noticed() {
+        let member = TcpListener::bind("127.0.0.1:0").unwrap();
+        let error = check_free(member.local_addr().unwrap()).unwrap_err();
+        assert!(error.to_string().contains("stop it first"), "{error}");
+        check_free("127.0.0.1:0".parse().unwrap()).unwrap();
+    }
 
     #[test]
     fn name_of_a_member_is_only_for_its_replacement() {

@@ -182,11 +182,16 @@ async fn make_node(
 /// installation, unless that Node is Ready.
 async fn own_token(member: &Member, identity: &NodeIdentity) -> Result<String> {
     let api = Api::as_admin(&[member.own.advertise])?;
-    let node = api.get(&format!("{NODES}/{}", identity.name)).await;
-    match node.is_ok_and(|node| wait::check_ready(&node).is_err()) {
-        true => token(&["--node", &identity.name], OWN_TOKEN_LIFETIME),
-        false => token(&["--role", "node"], OWN_TOKEN_LIFETIME),
-    }
+    let name = &identity.name;
+    let Ok(node) = api.get(&format!("{NODES}/{name}")).await else {
+        return token(&["--role", "node"], OWN_TOKEN_LIFETIME);
+    };
+    ensure!(
+        wait::check_ready(&node).is_err(),
+        "a node named {name} exists already, and is Ready. If this machine replaces it, wait until it is NotReady, and run \
+         this command again. Otherwise choose another --name"
+    );
+    token(&["--node", name], OWN_TOKEN_LIFETIME)
 }
 
 /// Writes the kubeconfig, and says how to go on.

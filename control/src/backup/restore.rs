@@ -17,6 +17,7 @@ use crate::{
     certificates::Authorities,
     config::{API_PORT, Config, Layout, Member},
     init::new_member_id,
+    join::START_BY_SYSTEMD,
 };
 
 /// Separates the id that `init` gave a cluster from the part that each restore replaces.
@@ -85,7 +86,7 @@ pub(super) async fn restore(restore: Restore) -> anyhow::Result<()> {
     }
     eprintln!(
         "The cluster is restored to {:.0}, with {} objects. Stop all its former members for good. Then start this one:\n\
-         \x20   fairlead-control run --data-dir {}",
+         \x20   fairlead-control run --data-dir {}\n{START_BY_SYSTEMD}",
         head.created,
         head.objects,
         data_dir.display(),
