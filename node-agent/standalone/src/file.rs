@@ -339,7 +339,7 @@ impl File {
         let problem = Problem::of(&error, text);
         // What is not read yet has no name.
         let field = field.trim_end_matches(".?");
-        let is_told = problem.is_of_field && field != ".";
+        let is_told = problem.is_of_field && !matches!(field, "." | "?");
         Err(Invalid {
             path: path.to_owned(),
             line: problem.line,

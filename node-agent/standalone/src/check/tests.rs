@@ -211,6 +211,13 @@ fn text_that_is_no_yaml_is_refused_by_its_line() {
 }
 
 #[test]
+fn mistake_between_the_top_fields_names_no_field() {
+    let text = "node:\n  name: lb\n  address: 192.0.2.1\n  uplinks: [eth0]\n services: []\n";
+    let expected = "5: while parsing a block mapping, did not find expected key";
+    assert_eq!(told(text), expected);
+}
+
+#[test]
 fn ranges_thresholds_and_checks_are_refused_by_their_field() {
     // The keys of a second service at the same VIP, and the fault.
     let cases = [
