@@ -5,7 +5,7 @@ use fairlead_api::{
     k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim},
     storage::{
         self,
-        copies::{CopyStatus, PoolVolume, VolumeState},
+        copies::{CopyStatus, Disk, PoolVolume, VolumeState},
         pool::{self, StoragePool, StoragePoolStatus},
     },
 };
@@ -61,6 +61,8 @@ struct CopyRow {
     state: VolumeState,
     role: &'static str,
     is_current: bool,
+    #[serde(skip)]
+    is_missing: bool,
     #[serde(flatten)]
     copy: CopyStatus,
 }
@@ -119,7 +121,8 @@ fn rows_of(claim: &str, volume: &PoolVolume) -> Vec<CopyRow> {
         } else {
             "retired"
         },
-        is_current: volume.is_current(node),
+        is_current: volume.is_current(node) && !is_missing(volume, node),
+        is_missing: is_missing(volume, node),
         copy: CopyStatus {
             node: node.clone(),
             ..volume.copy(node).cloned().unwrap_or_default()
@@ -128,12 +131,25 @@ fn rows_of(claim: &str, volume: &PoolVolume) -> Vec<CopyRow> {
     rows.collect()
 }
 
+/// The number of copies that have every write.
+pub(super) fn count_current(volume: &PoolVolume) -> usize {
+    let current = volume.status.current.iter();
+    current.filter(|node| !is_missing(volume, node)).count()
+}
+
+/// The record goes on naming the last current copy, even if its node reports that the data are gone.
+fn is_missing(volume: &PoolVolume, node: &str) -> bool {
+    let copy = volume.copy(node);
+    copy.is_some_and(|it| matches!(it.disk, Disk::Missing | Disk::Diskless))
+}
+
 impl CopyRow {
     /// A copy that is cut off still reports `UpToDate`, so the record decides.
     fn data(&self) -> String {
         match (self.is_current, self.copy.synced_percent) {
             (true, _) => "current".to_owned(),
             (false, Some(percent)) => format!("syncing {percent}%"),
+            (false, None) if self.is_missing => "missing".to_owned(),
             (false, None) => "behind".to_owned(),
         }
     }
@@ -145,6 +161,17 @@ mod tests {
 
     use super::*;
     use crate::table::table;
+
+    #[test]
+    fn only_copy_is_not_current_once_its_disk_is_lost() {
+        let copies = json!([{"node": "a", "disk": "Missing"}]);
+        let status =
+            json!({"state": "Unavailable", "primary": "a", "current": ["a"], "copies": copies});
+        let volume = json!({"spec": {"nodes": ["a"]}, "status": status});
+        let volume = serde_json::from_value(volume).unwrap();
+        assert_eq!(rows_of("data", &volume)[0].data(), "missing");
+        assert_eq!(count_current(&volume), 0);
+    }
 
     #[test]
     fn copy_that_is_cut_off_is_behind_whatever_it_reports() {

@@ -22,6 +22,7 @@ use serde::Serialize;
 
 use super::{
     api::{Api, if_allowed},
+    copies::count_current,
     record, size,
 };
 use crate::{
@@ -104,7 +105,7 @@ pub(super) async fn run(api: &Api<'_>, is_all: bool, global: &Global) -> anyhow:
     );
     let records = if_allowed(records)?;
     let copies = records.iter().map(|it| {
-        let (current, wanted) = (it.status.current.len(), it.spec.nodes.len());
+        let (current, wanted) = (count_current(it), it.spec.nodes.len());
         (record::name(it).to_owned(), Copies { current, wanted })
     });
     let facts = Facts {
