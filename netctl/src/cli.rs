@@ -103,7 +103,7 @@ pub(crate) enum ViewCommand {
     /// The nodes' BGP sessions, and the routes that they announce to each peer.
     #[command(subcommand)]
     Bgp(NamedCommand),
-    /// Connections in the flow tables, and the history of pods' traffic.
+    /// Show the connections that the nodes have on record, and the history of pods' traffic.
     #[command(subcommand)]
     Flow(FlowCommand),
     /// Show each node's desired generation, applied generation and lag. A generation is the version number of the

@@ -139,8 +139,7 @@ pub(super) fn count_current(volume: &PoolVolume) -> usize {
 
 /// The record goes on naming the last current copy, even if its node reports that the data are gone.
 fn is_missing(volume: &PoolVolume, node: &str) -> bool {
-    let copy = volume.copy(node);
-    copy.is_some_and(|it| matches!(it.disk, Disk::Missing | Disk::Diskless))
+    volume.copy(node).is_some_and(|it| it.disk == Disk::Missing)
 }
 
 impl CopyRow {
