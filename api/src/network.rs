@@ -73,9 +73,9 @@ kind! {
     Vpc, "vpcs", VpcSpec, VpcStatus
 }
 kind! {
-    /// A range of a Vpc that pods get their addresses from. The range is divided into blocks, and each node gets blocks
-    /// as its pods need addresses. A namespace names its subnet in the label `net.fairlead.io/subnet`. A namespace
-    /// without that label uses the oldest subnet of its VPC. [topic: docs/reference/network/vpcs.md#addresses]
+    /// An address range within a VPC, from which pods get their addresses. The range is divided into blocks, and each
+    /// node gets blocks as its pods need addresses. A namespace names its subnet in the label `net.fairlead.io/subnet`.
+    /// A namespace without that label uses the oldest subnet of its VPC. [topic: docs/reference/network/vpcs.md#addresses]
     Subnet, "subnets", SubnetSpec, SubnetStatus
 }
 kind! {
@@ -96,8 +96,8 @@ kind! {
     NatGateway, "natgateways", NatGatewaySpec, NatGatewayStatus
 }
 kind! {
-    /// Maps an external address to one pod, in both directions. The pod's node announces the address on its network.
-    /// [topic: docs/reference/network/vpcs.md#floating-ips]
+    /// Gives one pod an external address, for its incoming and outgoing connections. The pod's node announces the
+    /// address on its network. [topic: docs/reference/network/vpcs.md#floating-ips]
     FloatingIp, "floatingips", FloatingIpSpec, FloatingIpStatus
 }
 

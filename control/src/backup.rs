@@ -88,7 +88,11 @@ struct Verified {
 /// Starts the schedule and the socket of `backup create`, which last as long as the process.
 pub(crate) fn start(service: Service, data_dir: &Path) -> anyhow::Result<Arc<Service>> {
     let listener = socket::bind(data_dir)?;
-    let outbound = Outbound::new(service.store.clone(), fairlead_outbound::Config::default());
+    let config = fairlead_outbound::Config {
+        proxies: fairlead_http::Proxies::from_environment(),
+        ..fairlead_outbound::Config::default()
+    };
+    let outbound = Outbound::new(service.store.clone(), config);
     let service = Arc::new(service);
     tokio::spawn(socket::serve(listener, Arc::clone(&service)));
     tokio::spawn(schedule::run(Arc::clone(&service), outbound));

@@ -91,6 +91,10 @@ pub(crate) async fn run(data_dir: &Path, reached: &Path, flags: Options) -> anyh
             .add_service(store.raft_service())
             .serve_with_incoming(store.serve_links(peers)),
     );
+    // Clients now wait in the ports' queues. To enter may take for ever, and must not hold up the machine's boot.
+    if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::Ready]) {
+        tracing::warn!(%error, "cannot tell systemd that the member has started");
+    }
     tokio::select! {
         entered = membership::enter(&store, &layout, &config, &credentials) => entered?,
         () = stopped(signal.clone()) => {
@@ -158,6 +162,7 @@ pub(crate) async fn run(data_dir: &Path, reached: &Path, flags: Options) -> anyh
             ranges: (config.cluster.cluster_cidr.iter())
                 .chain(config.cluster.service_cidr.iter())
                 .collect(),
+            proxies: fairlead_http::Proxies::from_environment(),
         },
     );
     let scheduler_metrics = Arc::new(SchedulerMetrics::default());

@@ -8,7 +8,7 @@ use ipnetwork::IpNetwork;
 
 use crate::commas;
 
-/// The `EnvironmentFile` of the units that download. Unlike `Environment`, systemd does not show it to all users.
+/// The `EnvironmentFile` of the units that connect to the Internet. Unlike `Environment`, systemd does not show it to all users.
 const FILE: &str = "/etc/fairlead/proxy.env";
 
 /// Writes the file if the caller has a proxy. A file that exists is its owner's.
@@ -18,10 +18,10 @@ pub(crate) fn keep(ranges: &[IpNetwork]) -> Result<()> {
     };
     let file = Path::new(FILE);
     if file.exists() {
-        eprintln!("Images and upgrades will come through the proxy that {FILE} names already");
+        eprintln!("Fairlead will reach the Internet through the proxy that {FILE} names already");
         return Ok(());
     }
-    eprintln!("Writing your proxy into {FILE}, for images and upgrades");
+    eprintln!("Writing your proxy into {FILE}, for Fairlead's own connections to the Internet");
     let written = fs::create_dir_all(file.with_file_name("")).and_then(|()| {
         let file = AtomicFile::new(file, Survives::PowerLoss).private();
         file.write_with(|file| file.write_all(text.as_bytes()))

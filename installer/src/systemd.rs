@@ -1,6 +1,6 @@
 //! The units of `deploy/systemd`.
 
-use std::path::Path;
+use std::{path::Path, thread, time::Duration};
 
 use anyhow::Result;
 
@@ -27,9 +27,9 @@ impl Unit {
         self.property("LoadState").is_some_and(|it| it == "loaded")
     }
 
+    /// Whether its program runs, even if it is still starting.
     pub(crate) fn is_active(self) -> bool {
-        self.property("ActiveState")
-            .is_some_and(|state| state == "active")
+        self.pid().is_some()
     }
 
     /// Whether systemd will not start it again by itself.
@@ -51,14 +51,26 @@ impl Unit {
 
     /// Starts it now, and leaves open whether it starts at a boot.
     pub(crate) fn start_once(self) -> Result<()> {
-        self.forget_failures();
-        programs::run("systemctl", &["start", self.0]).map(drop)
+        self.start_by(&["start", self.0])
     }
 
     /// Starts it now and at each boot. A unit that runs is not restarted.
     pub(crate) fn start(self) -> Result<()> {
+        self.start_by(&["enable", "--now", self.0])
+    }
+
+    /// Returns when the program runs. Callers wait for its health themselves, with a limit and a report of progress,
+    /// so systemd must not wait for a program's notification here.
+    fn start_by(self, arguments: &[&str]) -> Result<()> {
         self.forget_failures();
-        programs::run("systemctl", &["enable", "--now", self.0]).map(drop)
+        if self.property("Type").as_deref() != Some("notify") {
+            return programs::run("systemctl", arguments).map(drop);
+        }
+        programs::run("systemctl", &[&["--no-block"], arguments].concat())?;
+        while self.pid().is_none() && self.property("Job").is_some_and(|job| !job.is_empty()) {
+            thread::sleep(Duration::from_millis(50));
+        }
+        Ok(())
     }
 
     /// Undoes [`Self::start`]. The unit need not exist, and neither need systemd.

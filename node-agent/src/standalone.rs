@@ -80,6 +80,9 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
         services = file.service_count(),
         "balancing"
     );
+    if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::Ready]) {
+        tracing::warn!(%error, "cannot tell systemd that the balancer has started");
+    }
 
     // Logged, and there is nobody else to be told.
     let tell = |_event| {};

@@ -5,7 +5,7 @@
 //! stream through the agent's own connection, which ends at the leader. TLS runs from end to end.
 //!
 //! ```text
-//! Target ─▶ Endpoint::Direct ─────────────────── TCP ───────────────────▶ host
+//! Target ─▶ Endpoint::Direct ──────── TCP ─ [HTTP proxy] ───────────────▶ host
 //!        └▶ Endpoint::Pod ─▶ [follower ─ relay ─] leader ─ tunnel ─ agent ─▶ pod
 //! ```
 //!

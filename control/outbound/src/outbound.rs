@@ -5,7 +5,7 @@ mod on_behalf;
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use fairlead_http::Sender;
+use fairlead_http::{Detour, Origin, Proxies, Proxy, Sender};
 use fairlead_pki::Leaf;
 use fairlead_store::Store;
 use fairlead_stream::{
@@ -58,6 +58,8 @@ pub struct Config {
     pub aggregator: Option<watch::Receiver<Arc<Leaf>>>,
     /// The ranges of pods and Services. [`Outbound::dial_for`] counts them as private.
     pub ranges: Vec<IpNetwork>,
+    /// The HTTP proxies that lead to the Internet.
+    pub proxies: Proxies,
 }
 
 /// A member's HTTP client. Clones share its connections.
@@ -143,7 +145,7 @@ impl Outbound {
         Box::pin(self.exchange(target, request, None))
     }
 
-    /// Opens a connection without TLS, which is not pooled.
+    /// Opens a connection without TLS, which is not pooled, and takes no HTTP proxy.
     ///
     /// # Errors
     /// If no endpoint can be reached.
@@ -266,7 +268,14 @@ impl Outbound {
             }
             let connected = timeout(CONNECT_WAIT, Box::pin(self.connect(&key))).await;
             match connected.unwrap_or_else(|_elapsed| Err(io::ErrorKind::TimedOut.into())) {
-                Ok(mut sender) => {
+                Ok((mut sender, Some(forwarder))) => {
+                    let url = format!("http://{}{}", target.host_header(), target.path);
+                    let url = url.parse::<http::Uri>();
+                    *request.uri_mut() = url.map_err(|error| Cause::Malformed(error.into()))?;
+                    forwarder.log_in(&mut request);
+                    return Ok(sender.send_request(request).await?);
+                }
+                Ok((mut sender, None)) => {
                     let response = sender.send_request(request).await?;
                     // A user may name any number of a pod's ports, and an idle connection is charged to nobody.
                     if !matches!(target.destination, Destination::Endpoint(Endpoint::Pod(_))) {
@@ -300,14 +309,34 @@ impl Outbound {
         Ok((endpoints, Cause::NoEndpoints(name)))
     }
 
-    async fn connect(&self, (endpoint, tls, own): &Key) -> io::Result<Sender<Body>> {
-        let mut socket = self.socket(endpoint).await?;
+    /// Plain HTTP takes no tunnel, which proxies allow only to the port of HTTPS. Its connection ends at the returned proxy.
+    async fn connect(
+        &self,
+        (endpoint, tls, own): &Key,
+    ) -> io::Result<(Sender<Body>, Option<Proxy>)> {
+        let detour = match endpoint {
+            Endpoint::Direct { host, port } => {
+                let origin = Origin {
+                    is_secure: tls.is_some(),
+                    host,
+                    port: *port,
+                };
+                self.config.proxies.detour(origin).await?
+            }
+            Endpoint::Pod(_) => None,
+        };
+        let (mut socket, forwarder): (Box<dyn Socket>, _) = match detour {
+            None => (self.socket(endpoint).await?, None),
+            Some(Detour { proxy, .. }) if tls.is_some() => {
+                (Box::new(proxy.tunnel(&endpoint.to_string()).await?), None)
+            }
+            Some(Detour { proxy, .. }) => (Box::new(proxy.connect().await?), Some(proxy)),
+        };
         if let Some(tls) = tls {
             socket = tls.secure(socket, own.as_deref()).await?;
         }
-        fairlead_http::connect(socket)
-            .await
-            .map_err(io::Error::other)
+        let sender = fairlead_http::connect(socket).await;
+        Ok((sender.map_err(io::Error::other)?, forwarder))
     }
 
     async fn socket(&self, endpoint: &Endpoint) -> io::Result<Box<dyn Socket>> {

@@ -91,19 +91,51 @@ impl Reach {
             self.namespace
         ))
     }
+
+    /// Returns what to ask the proxy at `proxy` for, or why the server is closed. A proxy may find another address for
+    /// `name` than the member has `found`, so it gets the name only if an administrator trusts the proxy's own rules.
+    pub(crate) fn admit_through(
+        &self,
+        proxy: &[SocketAddr],
+        name: &str,
+        found: &[SocketAddr],
+        own: &Own,
+    ) -> Result<String, String> {
+        if proxy.iter().any(|address| self.listed.names(*address)) {
+            for address in found {
+                self.admit(*address, own)?;
+            }
+            return Ok(name.to_owned());
+        }
+        // Many proxies have no IPv6.
+        match found.iter().min_by_key(|address| address.is_ipv6()) {
+            Some(address) => Ok(self.admit(*address, own)?.to_string()),
+            None => Err(format!(
+                "the control plane cannot look {name} up, so it cannot check that address: name a Service as \
+                 NAME.NAMESPACE.svc, or {}",
+                self.advice_on(proxy)
+            )),
+        }
+    }
+
+    /// How the proxy at `proxy` comes to be trusted with names.
+    pub(crate) fn advice_on(&self, proxy: &[SocketAddr]) -> String {
+        let address = proxy.first().map(ToString::to_string);
+        format!(
+            "have an administrator add the HTTP proxy's address {} to the annotation {ANNOTATION} of the namespace {}",
+            address.unwrap_or_default(),
+            self.namespace
+        )
+    }
 }
 
 fn zone(address: IpAddr, own: &Own) -> Zone {
-    let (is_of_machine, is_private) = match address {
-        IpAddr::V4(address) => (
-            // Linux takes 0.0.0.0 for the loopback.
-            address.octets()[0] == 0 || address.is_link_local() || address.is_broadcast(),
-            is_private_v4(address),
-        ),
-        IpAddr::V6(address) => (
-            address.is_unspecified() || address.is_unicast_link_local(),
-            is_private_v6(address),
-        ),
+    let is_of_machine = match address {
+        // Linux takes 0.0.0.0 for the loopback.
+        IpAddr::V4(address) => {
+            address.octets()[0] == 0 || address.is_link_local() || address.is_broadcast()
+        }
+        IpAddr::V6(address) => address.is_unspecified() || address.is_unicast_link_local(),
     };
     if is_of_machine
         || address.is_loopback()
@@ -112,33 +144,13 @@ fn zone(address: IpAddr, own: &Own) -> Zone {
         || own.members.contains(&address)
     {
         Zone::Machine
-    } else if is_private
+    } else if fairlead_http::is_private(address)
         || own.nodes.contains(&address)
         || own.ranges.iter().any(|range| range.contains(address))
     {
         Zone::Private
     } else {
         Zone::Public
-    }
-}
-
-/// The ranges that the Internet does not route (RFC 6890).
-fn is_private_v4(address: Ipv4Addr) -> bool {
-    address.is_private()
-        || address.is_documentation()
-        || matches!(
-            address.octets(),
-            [100, 64..=127, ..] | [192, 0, 0, _] | [198, 18 | 19, ..] | [240..=255, ..]
-        )
-}
-
-fn is_private_v6(address: Ipv6Addr) -> bool {
-    match address.segments() {
-        // The protocols' own range, which has Teredo, and the ranges for documentation.
-        [0x2001, 0..=0x1ff | 0xdb8, ..] | [0x3fff, 0..=0xfff, ..] => true,
-        // A cluster without IPv4 reaches much of the Internet by NAT64.
-        [0x2000..=0x3fff, ..] | [0x64, 0xff9b, 0, 0, 0, 0, ..] => false,
-        _ => true,
     }
 }
 
@@ -194,6 +206,33 @@ mod tests {
                     [false, true].map(|is_separated| admit(&server, is_separated, "").is_ok());
                 assert_eq!(open, expected, "{host}");
             }
+        }
+    }
+
+    #[test]
+    fn proxy_gets_a_checked_address_unless_it_is_listed() {
+        let own = Own {
+            members: HashSet::from(["9.0.0.11".parse().unwrap()]),
+            ..Own::default()
+        };
+        for (listed, found, expected) in [
+            ("", "[2a00:2::1]:443 9.0.0.1:443", "9.0.0.1:443"),
+            ("", "9.0.0.11:443", "9.0.0.11:443 belongs to a member"),
+            ("", "", "the control plane cannot look r.example:443 up"),
+            ("10.0.0.0/24", "", "the control plane cannot look"),
+            ("10.0.0.8:3128", "", "r.example:443"),
+            ("10.0.0.8:3128", "9.0.0.1:443", "r.example:443"),
+            ("10.0.0.8", "0.0.0.0:443", "0.0.0.0:443 belongs to a member"),
+        ] {
+            let reach = Reach {
+                namespace: "shop".to_owned(),
+                is_separated: true,
+                listed: Reachable::of([listed]),
+            };
+            let found = Vec::from_iter(found.split_whitespace().map(|it| it.parse().unwrap()));
+            let proxy = ["10.0.0.8:3128".parse().unwrap()];
+            let (Ok(text) | Err(text)) = reach.admit_through(&proxy, "r.example:443", &found, &own);
+            assert!(text.starts_with(expected), "{listed} {found:?}: {text}");
         }
     }
 

@@ -28,11 +28,12 @@ use serde::{Deserialize, Serialize};
 
 pub use blobs::Progress;
 pub use credentials::{Keyring, Login, PullSecret};
+pub use fairlead_http::Proxies;
 pub use fairlead_oci::ImageConfig;
 pub use node_registry::{NodeRegistry, Referee};
 pub use overlay::mount_layers;
 pub use push::push;
-pub use registry::{Dial, Proxies, Remote, Stream};
+pub use registry::{Dial, Remote, Stream};
 pub use settings::{CredentialProvider, NodeCertificate, RegistrySettings, Settings};
 pub use sparse::copy_sparse;
 pub use store::{

@@ -5,7 +5,6 @@
 
 pub(crate) mod challenge;
 mod login;
-mod proxy;
 mod remote;
 #[cfg(test)]
 mod tests;
@@ -16,6 +15,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fairlead_http::Proxies;
 use fairlead_oci::{DOCUMENT_BYTES_MAX, Digest, MANIFEST_TYPES};
 use http::header::{ACCEPT, AUTHORIZATION, LOCATION, RANGE, WWW_AUTHENTICATE};
 use http::{Method, Response, StatusCode};
@@ -25,7 +25,6 @@ use url::{Position, Url};
 
 use self::challenge::Challenge;
 use self::login::Logins;
-pub use self::proxy::Proxies;
 pub use self::remote::Remote;
 pub(crate) use self::transport::{Body, Payload};
 use self::transport::{Call, Transport, shown};

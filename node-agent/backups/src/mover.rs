@@ -8,6 +8,7 @@ use std::time::Duration;
 use fairlead_api::volume_backup::mover::{
     HOLD_SECONDS, NO_BACKUP, Outcome, TASK_VARIABLE, Task, Work,
 };
+use fairlead_http::Proxies;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
@@ -57,18 +58,19 @@ async fn run() -> Result<Outcome, String> {
     let stop = async {
         terminate.recv().await;
     };
-    perform(&task, &Paths::below(""), stop).await
+    perform(&task, &Paths::below(""), &Proxies::from_environment(), stop).await
 }
 
 async fn perform(
     task: &Task,
     paths: &Paths,
+    proxies: &Proxies,
     stop: impl Future<Output = ()>,
 ) -> Result<Outcome, String> {
     if task.work == Work::Hold {
         return hold(paths, stop).await;
     }
-    let restic = Restic::new(task, paths)?;
+    let restic = Restic::new(task, paths, proxies).await?;
     let result = tokio::select! {
         result = work(&restic, task, paths) => result,
         () = stop => Err("the mover was stopped before it had finished: try again".to_owned()),

@@ -2,6 +2,8 @@
 
 use fairlead_api::volume_backup::SftpDestination;
 use fairlead_api::volume_backup::mover::Task;
+use fairlead_http::{Origin, Proxies};
+use url::Url;
 
 use crate::paths::Paths;
 
@@ -74,6 +76,23 @@ impl Repository {
             format!("--cache-dir={}/cache", paths.scratch),
         ]);
         Ok(own)
+    }
+
+    /// Sends restic through the node's proxy, if its S3 server is on the Internet.
+    pub(crate) async fn add_proxy(&mut self, task: &Task, proxies: &Proxies) -> Result<(), String> {
+        let s3 = task.destination.s3.as_ref();
+        let Some(url) = s3.and_then(|s3| Url::parse(&s3.url).ok()) else {
+            return Ok(());
+        };
+        let origin = Origin::of(&url);
+        let detour = proxies.detour(origin).await;
+        if let Some(detour) = detour.map_err(|error| format!("on the node, {error}"))? {
+            let proxy = detour.proxy;
+            self.variables
+                .push((origin.variable(), proxy.url().to_owned()));
+            self.name = format!("{} (through the node's HTTP proxy {proxy})", self.name);
+        }
+        Ok(())
     }
 
     fn add_option(&mut self, name: &str, value: &str) {

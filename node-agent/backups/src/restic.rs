@@ -8,6 +8,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use fairlead_api::volume_backup::mover::Task;
+use fairlead_http::Proxies;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
@@ -47,12 +48,13 @@ pub(crate) struct Process {
 }
 
 impl Restic {
-    pub(crate) fn new(task: &Task, paths: &Paths) -> Result<Self, String> {
+    pub(crate) async fn new(task: &Task, paths: &Paths, proxies: &Proxies) -> Result<Self, String> {
         let secret = |key: &str| {
             let bytes = fs::read(Path::new(&paths.secret).join(key)).ok()?;
             Some(String::from_utf8_lossy(&bytes).into_owned())
         };
         let mut repository = Repository::of(task, paths, secret)?;
+        repository.add_proxy(task, proxies).await?;
         let program = find("restic", "restic")?;
         if let Some(key) = &repository.ssh_key {
             find("ssh", "openssh-client")?;

@@ -24,6 +24,9 @@ for unit in @UNITS@; do
                 [ "$(systemctl is-enabled "$unit")" = masked ] || systemctl enable --now "$unit"
             fi
             ;;
-        ?*:*.service) systemctl try-restart "$unit" ;;
+        # A program that fails or hangs at its start must not leave dpkg unable to install another version.
+        ?*:*.service)
+            timeout 120 systemctl try-restart "$unit" || echo "$unit has not started: see journalctl --unit $unit" >&2
+            ;;
     esac
 done

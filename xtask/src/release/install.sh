@@ -282,7 +282,9 @@ install_by_tarball() {
     install -m644 "$work/fairlead-$version"/systemd/* /etc/systemd/system/
     if [ -d /run/systemd/system ]; then
         systemctl daemon-reload
-        systemctl try-restart fairlead-control fairlead-agent fairlead-registry fairlead-standalone
+        # The version must be recorded even if its programs fail or hang, or the script could not go back.
+        timeout 120 systemctl try-restart fairlead-control fairlead-agent fairlead-registry fairlead-standalone ||
+            say "warning: a program has not started: see journalctl --unit 'fairlead-*'"
     fi
     echo "$version" >"$TARBALL_VERSION"
 }

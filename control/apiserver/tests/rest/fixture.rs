@@ -252,7 +252,7 @@ impl Server {
                 nodes: Some(nodes.clone()),
                 front_proxy: Some(front_proxy),
                 aggregator: Some(tokio::sync::watch::channel(Arc::new(aggregator)).1),
-                ranges: Vec::new(),
+                ..fairlead_outbound::Config::default()
             },
         );
         let version_gate = Arc::new(VersionGate::new(setting.additions, registry.clone()));

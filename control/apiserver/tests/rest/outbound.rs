@@ -11,12 +11,17 @@ use std::{
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use fairlead_api::{reachable, tenancy};
-use fairlead_outbound::{Cause, Destination, Target};
+use fairlead_http::Proxies;
+use fairlead_outbound::{Cause, Config, Destination, Outbound, Target, Tls, Trust};
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use serde_json::{Value, json};
-use tokio::sync::Notify;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, TcpStream},
+    sync::Notify,
+};
 
 use crate::{
     backend::{self, Secured, expose},
@@ -239,4 +244,89 @@ async fn tenant_reaches_its_own_service_by_name_and_by_cluster_ip() {
         assert_eq!(dial_for(&server, "default", host, 443).await, "open");
     }
     assert_eq!(server.nodes.asked.lock().unwrap().len(), 2);
+}
+
+/// A name that only a proxy knows. No resolver is asked for it, because its label is too long.
+fn far_host() -> String {
+    format!("{}.invalid", "a".repeat(64))
+}
+
+fn behind_proxy(server: &Server, port: u16) -> Outbound {
+    let url = format!("http://u:p@127.0.0.1:{port}");
+    let config = Config {
+        proxies: Proxies::from_variables(|name| name.starts_with("http").then(|| url.clone())),
+        ..Config::default()
+    };
+    Outbound::new(server.store.clone(), config)
+}
+
+/// Leads one tunnel to `port` of loopback, and returns the head that asked for it.
+async fn tunnel(listener: &TcpListener, port: u16) -> String {
+    let (mut client, _) = listener.accept().await.unwrap();
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        head.push(client.read_u8().await.unwrap());
+    }
+    client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+    let mut server = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+    tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
+    String::from_utf8(head).unwrap()
+}
+
+#[tokio::test]
+async fn member_reaches_the_internet_through_its_proxy() {
+    let (server, host) = (Server::start().await, far_host());
+    let (secured, authority) = Secured::named("hook.example");
+    let (secure, plain) = (
+        backend::serve(Some(secured), hook),
+        backend::serve(None, hook),
+    );
+    let trust = Trust::Bundle(authority.into_bytes().into());
+    let mut target = Target {
+        destination: Destination::of_host(&host, 443),
+        tls: Some(Tls::new("hook.example".to_owned(), trust)),
+        path: "/a".to_owned(),
+    };
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let outbound = behind_proxy(&server, proxy.local_addr().unwrap().port());
+    let headers = http::HeaderMap::new();
+    let fetching = outbound.fetch(&target, &headers, TIMEOUT);
+    let (body, head) = tokio::join!(
+        async { fetching.await.unwrap() },
+        tunnel(&proxy, secure.port())
+    );
+    assert_eq!(body, "/a ");
+    assert!(head.starts_with(&format!("CONNECT {host}:443 ")), "{head}");
+    assert!(head.contains("proxy-authorization: Basic dTpw"), "{head}");
+
+    target.tls = None;
+    let outbound = behind_proxy(&server, plain.port());
+    let body = outbound.fetch(&target, &headers, TIMEOUT).await.unwrap();
+    assert_eq!(body, format!("http://{host}:443/a "));
+}
+
+#[tokio::test]
+async fn namespace_sends_a_name_to_the_proxy_only_if_the_proxy_is_listed() {
+    let (server, backend) = (Server::start().await, backend::serve(None, hook));
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = proxy.local_addr().unwrap();
+    let outbound = behind_proxy(&server, address.port());
+    let destination = Destination::of_host(&far_host(), 443);
+    let Err(Cause::Closed(why)) = outbound.dial_for("default", &destination).await else {
+        panic!("an address that was not checked is open");
+    };
+    assert!(
+        why.contains(&format!("{address} to the annotation")),
+        "{why}"
+    );
+
+    let patch = json!({"metadata": {"annotations": {reachable::ANNOTATION: address}}});
+    let admin = server.admin();
+    admin
+        .patch("/api/v1/namespaces/default", "merge", &patch)
+        .await
+        .expect(200);
+    let dialling = async { drop(outbound.dial_for("default", &destination).await.unwrap()) };
+    let ((), head) = tokio::join!(dialling, tunnel(&proxy, backend.port()));
+    assert!(head.starts_with(&format!("CONNECT {}:443 ", far_host())));
 }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use fairlead_api::json::list;
+use fairlead_http::{Detour, Origin};
 use fairlead_store::{Key, Snapshot};
 use futures::future::BoxFuture;
 use serde_json::Value;
@@ -17,7 +18,8 @@ use crate::{Cause, Destination, Endpoint, Socket, reach::Reach};
 impl Outbound {
     /// As [`dial`](Self::dial), for a server that an object of `namespace` names, or that such a server names in turn.
     /// It looks a name up once, and connects only to those of its addresses that are open to the namespace. The ClusterIP
-    /// of one of the namespace's own Services stands for that Service.
+    /// of one of the namespace's own Services stands for that Service. A server on the Internet is reached through
+    /// the member's proxy for HTTPS, if it has one.
     ///
     /// The caller must have checked that the namespace may use a [`Destination::Service`].
     ///
@@ -47,6 +49,16 @@ impl Outbound {
                 let connecting = async {
                     match &endpoint {
                         Endpoint::Direct { host, port } => {
+                            let origin = Origin {
+                                is_secure: true,
+                                host,
+                                port: *port,
+                            };
+                            let detour = self.config.proxies.detour(origin).await;
+                            if let Some(detour) = detour.map_err(failed)? {
+                                let tunnel = self.tunnel_for(&reach, &endpoint, detour).await;
+                                return tunnel.map_err(failed)?.map_err(Cause::Closed);
+                            }
                             let open = self.open_addresses(&reach, host, *port).await;
                             let open = open.map_err(failed)?.map_err(Cause::Closed)?;
                             connect(open).await.map_err(failed)
@@ -67,6 +79,33 @@ impl Outbound {
             }
             Err(failure)
         })
+    }
+
+    /// The inner error says why the server is closed.
+    async fn tunnel_for(
+        &self,
+        reach: &Reach,
+        endpoint: &Endpoint,
+        Detour { proxy, addresses }: Detour,
+    ) -> io::Result<Result<Box<dyn Socket>, String>> {
+        let Origin { host, port, .. } = proxy.origin();
+        let listening = look_up(host, port).await;
+        let listening =
+            listening.map_err(|error| io::Error::other(format!("the proxy {proxy}: {error}")))?;
+        let own = self.surroundings.own(&self.store, &self.config.ranges);
+        let (own, name) = (own.await?, endpoint.to_string());
+        let authority = match reach.admit_through(&listening, &name, &addresses, &own) {
+            Ok(authority) => authority,
+            Err(why) => return Ok(Err(why)),
+        };
+        match proxy.tunnel(&authority).await {
+            Ok(tunnel) => Ok(Ok(Box::new(tunnel))),
+            Err(error) if authority == name => Err(error),
+            Err(error) => Err(io::Error::other(format!(
+                "{error}. If the proxy admits servers only by name, {}",
+                reach.advice_on(&listening)
+            ))),
+        }
     }
 
     /// The inner error says why the first address is closed, if all are.

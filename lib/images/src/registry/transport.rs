@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fairlead_http::{Origin, Proxies, Proxy};
 use fairlead_oci::Extent;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, PROXY_AUTHORIZATION, USER_AGENT};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, USER_AGENT};
 use http::{HeaderName, Method, Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
-use percent_encoding::percent_decode_str;
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, ClientConfig};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
@@ -22,9 +22,7 @@ use tokio_rustls::TlsConnector;
 use tokio_util::io::ReaderStream;
 use url::{Position, Url};
 
-use super::Proxies;
 use crate::Error;
-use crate::credentials::basic;
 
 /// Lets a pull get past a dead mirror sooner than a stall would.
 const CONNECT_MAX: Duration = Duration::from_secs(10);
@@ -118,7 +116,8 @@ impl Payload {
 impl Transport {
     /// Sends a request, and returns the head of the response.
     pub(super) async fn send(&self, call: &Call) -> Result<Response<Incoming>, Error> {
-        let proxy = self.proxies.for_url(&call.url)?;
+        let proxy = self.proxies.of(Origin::of(&call.url));
+        let proxy = proxy.map_err(|error| Error::Other(error.to_string()))?;
         let upload = Duration::from_secs(call.payload.size() / UPLOAD_BYTES_PER_S_MIN);
         let exchange = within(self.stall + upload, self.exchange(call, proxy.as_ref()));
         exchange.await.map_err(|error| broken(&call.url, &error))
@@ -156,33 +155,37 @@ impl Transport {
         Ok(bytes.into())
     }
 
-    async fn exchange(&self, call: &Call, proxy: Option<&Url>) -> io::Result<Response<Incoming>> {
+    async fn exchange(&self, call: &Call, proxy: Option<&Proxy>) -> io::Result<Response<Incoming>> {
         let url = &call.url;
-        let mut stream = match &self.dial {
-            Some(dial) => {
-                dial(
-                    host(url).to_owned(),
-                    url.port_or_known_default().unwrap_or_default(),
-                )
-                .await?
+        let Origin {
+            is_secure,
+            host,
+            port,
+        } = Origin::of(url);
+        let mut stream: Box<dyn Stream> = match (&self.dial, proxy) {
+            (Some(dial), _) => dial(host.to_owned(), port).await?,
+            (None, Some(proxy)) if is_secure => {
+                let authority = format!("{}:{port}", url.host_str().unwrap_or_default());
+                Box::new(proxy.tunnel(&authority).await?)
             }
-            None => connect(proxy.unwrap_or(url)).await?,
+            (None, Some(proxy)) => Box::new(within(CONNECT_MAX, proxy.connect()).await?),
+            (None, None) => {
+                let addresses = Vec::from_iter(tokio::net::lookup_host((host, port)).await?);
+                Box::new(within(CONNECT_MAX, fairlead_http::race(addresses)).await?)
+            }
         };
-        let mut request = Request::builder()
-            .method(&call.method)
-            .uri(&url[Position::BeforePath..Position::AfterQuery])
-            .header(HOST, &url[Position::BeforeHost..Position::AfterPort])
-            .header(USER_AGENT, concat!("fairlead/", env!("CARGO_PKG_VERSION")));
-        if url.scheme() == "https" {
-            if let Some(proxy) = proxy {
-                stream = tunnel(stream, proxy, url).await?;
-            }
-            let name = ServerName::try_from(host(url).to_owned()).map_err(io::Error::other)?;
+        if is_secure {
+            let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
             let connector = TlsConnector::from(Arc::clone(&self.tls));
             stream = Box::new(connector.connect(name, stream).await.map_err(with_advice)?);
-        } else if let Some(proxy) = proxy {
-            request = log_in(request.uri(&url[..Position::AfterQuery]), proxy);
         }
+        let forwarder = proxy.filter(|_| !is_secure);
+        let start = forwarder.map_or(Position::BeforePath, |_| Position::BeforeScheme);
+        let mut request = Request::builder()
+            .method(&call.method)
+            .uri(&url[start..Position::AfterQuery])
+            .header(HOST, &url[Position::BeforeHost..Position::AfterPort])
+            .header(USER_AGENT, concat!("fairlead/", env!("CARGO_PKG_VERSION")));
         for (name, value) in &call.headers {
             request = request.header(name, value);
         }
@@ -190,58 +193,18 @@ impl Transport {
             request = request.header(CONTENT_LENGTH, call.payload.size());
         }
         let request = request.body(call.payload.open()?);
-        ask(stream, request.map_err(io::Error::other)?).await
+        let mut request = request.map_err(io::Error::other)?;
+        if let Some(proxy) = forwarder {
+            proxy.log_in(&mut request);
+        }
+        let response = fairlead_http::send(stream, request).await;
+        response.map_err(with_cause)
     }
 }
 
 /// A URL without its query, which may hold a signature.
 pub(super) fn shown(url: &Url) -> String {
     format!("{}{}", url.origin().ascii_serialization(), url.path())
-}
-
-fn host(url: &Url) -> &str {
-    url.host_str().unwrap_or_default().trim_matches(['[', ']'])
-}
-
-async fn connect(url: &Url) -> io::Result<Box<dyn Stream>> {
-    let port = url.port_or_known_default().unwrap_or_default();
-    let addresses = Vec::from_iter(tokio::net::lookup_host((host(url), port)).await?);
-    Ok(Box::new(
-        within(CONNECT_MAX, fairlead_http::race(addresses)).await?,
-    ))
-}
-
-/// Asks a proxy for a connection to `url` (RFC 9110 §9.3.6).
-async fn tunnel(stream: Box<dyn Stream>, proxy: &Url, url: &Url) -> io::Result<Box<dyn Stream>> {
-    let port = url.port_or_known_default().unwrap_or_default();
-    let target = format!("{}:{port}", url.host_str().unwrap_or_default());
-    let request = log_in(Request::connect(&target).header(HOST, &target), proxy);
-    let request = request.body(Payload::Bytes(Bytes::new()).open()?);
-    let response = ask(stream, request.map_err(io::Error::other)?).await?;
-    if !response.status().is_success() {
-        let status = response.status();
-        return Err(io::Error::other(format!(
-            "the proxy responded with {status}"
-        )));
-    }
-    let upgraded = fairlead_http::upgrade(response).await.map_err(with_cause)?;
-    Ok(Box::new(upgraded))
-}
-
-fn log_in(request: http::request::Builder, proxy: &Url) -> http::request::Builder {
-    if proxy.username().is_empty() {
-        return request;
-    }
-    let password = proxy.password().unwrap_or_default();
-    let pair = format!("{}:{password}", proxy.username());
-    let pair: Vec<u8> = percent_decode_str(&pair).collect();
-    request.header(PROXY_AUTHORIZATION, basic(pair))
-}
-
-async fn ask(stream: Box<dyn Stream>, request: Request<Body>) -> io::Result<Response<Incoming>> {
-    fairlead_http::send(stream, request)
-        .await
-        .map_err(with_cause)
 }
 
 async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {

@@ -53,7 +53,7 @@ impl Pod {
     }
 
     async fn perform(&self, task: &Task) -> Result<Outcome, String> {
-        perform(task, &self.paths, pending()).await
+        perform(task, &self.paths, &Proxies::default(), pending()).await
     }
 }
 
@@ -119,7 +119,9 @@ async fn files_come_back_and_an_empty_successor_displaces_none() {
     assert_eq!((file.uid(), file.gid()), (7, 8));
     assert!(!pod.file("top").exists() && !pod.file("sub/data").exists());
 
-    let restic = Restic::new(&restore(""), &pod.paths).unwrap();
+    let restic = Restic::new(&restore(""), &pod.paths, &Proxies::default())
+        .await
+        .unwrap();
     let mut paths = Vec::new();
     let note = |line: &Line| {
         if let Line::Entry { path, .. } = line {
@@ -286,4 +288,32 @@ async fn device_comes_back_only_onto_one_that_is_large_enough() {
     fs::write(&pod.paths.device, vec![1; content.len()]).unwrap();
     pod.perform(&fill).await.unwrap();
     assert!(fs::read(&pod.paths.device).unwrap() == content);
+}
+
+#[tokio::test]
+#[ignore = "runs restic: cargo xtask test --long backups"]
+async fn bucket_on_the_internet_is_reached_through_the_nodes_proxy() {
+    let pod = Pod::new();
+    for key in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"] {
+        fs::write(Path::new(&pod.paths.secret).join(key), "key").unwrap();
+    }
+    // No resolver is asked for a label that is too long.
+    let host = format!("{}.invalid", "a".repeat(64));
+    let mut task = restore("");
+    task.destination =
+        from_value(json!({"s3": {"url": format!("https://{host}/bucket")}})).unwrap();
+    let proxy = testkit::Listener::loopback()
+        .serve_raw(|_| "HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n".to_owned());
+    let url = format!("http://u:p@{}", proxy.address());
+    let proxies = Proxies::from_variables(|name| (name == "https_proxy").then(|| url.clone()));
+    let request = tokio::select! {
+        biased;
+        request = proxy.next() => request,
+        ended = perform(&task, &pod.paths, &proxies, pending()) => panic!("{ended:?}"),
+    };
+    assert!(
+        request.starts_with(&format!("CONNECT {host}:443 ")),
+        "{request}"
+    );
+    assert!(request.contains("Basic dTpw"), "{request}");
 }

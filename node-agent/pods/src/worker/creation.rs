@@ -108,9 +108,10 @@ impl Creation<'_> {
         let files = env_files::read(cx, desired, container)
             .await
             .map_err(unusable)?;
+        let lent = mover::variables(cx, &desired.pod, container).await;
         let environment = cx.in_turn(desired, || {
             let objects = desired.objects.get()?;
-            let of_image = image.config.env.iter().flatten().cloned();
+            let of_image = image.config.env.iter().flatten().chain(&lent).cloned();
             let of_devices = grant.allocations.iter().flat_map(|one| &one.envs);
             let inherited = Vec::from_iter(
                 of_image.chain(of_devices.map(|(name, value)| format!("{name}={value}"))),

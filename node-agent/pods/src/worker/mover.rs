@@ -65,6 +65,14 @@ pub(super) fn mounts(cx: &Context) -> Vec<BindMount> {
     .collect()
 }
 
+/// The node's HTTP proxies, for a mover only. They are not in its pod's spec, because they may hold a password.
+pub(super) async fn variables(cx: &Context, pod: &Pod, container: &Container) -> Vec<String> {
+    if !is_moving(pod, container) {
+        return Vec::new();
+    }
+    cx.shared.config.images.proxies.for_pod().await
+}
+
 /// Answers one mover's requests for its hooks.
 #[derive(Default)]
 pub(super) struct HookServer {
