@@ -1,7 +1,11 @@
 //! Changes to the backups of claims.
 
 use fairlead_api::{
-    k8s_openapi::api::core::v1::Pod,
+    k8s_openapi::api::{
+        core::v1::{Namespace, Pod},
+        networking::v1::NetworkPolicy,
+    },
+    tenancy::{self, TENANT},
     volume_backup::{COMMAND, VOLUME, VolumeBackup},
 };
 use serde_json::Value;
@@ -25,6 +29,13 @@ pub(super) const CHANGES: &[Change] = &[
         effect: "A backup waits for the claim's pod to be ready. If the pod stays unready, the run fails, and a restore prefers older backups to its own.",
         remedy: "Make these pods ready, or fix their readiness probes.",
         find: unready_pods,
+    },
+    Change {
+        release: V0_4_0,
+        name: "backup-through-proxy",
+        effect: "If the node has an HTTP proxy in /etc/fairlead/proxy.env, a backup reaches an S3 server on the Internet through that proxy. These backups fail if their namespace's policies block the proxy.",
+        remedy: "If the nodes have no proxy, or the server has a private address, do nothing. Otherwise let pods with the label `net.fairlead.io/mover` reach the proxy, or add the server to `no_proxy` on the nodes.",
+        find: s3_backups_behind_policies,
     },
 ];
 
@@ -59,6 +70,24 @@ fn unready_pods(objects: &Objects) -> Vec<Concerned> {
         }
     }
     found
+}
+
+fn s3_backups_behind_policies(objects: &Objects) -> Vec<Concerned> {
+    let limits_egress = |namespace: &str| {
+        let own = objects.get::<Namespace>("", namespace);
+        let tenant = own.and_then(|it| it["metadata"]["labels"][TENANT].as_str());
+        let all = objects.list::<NetworkPolicy>().iter();
+        let policies = all.filter(|it| it["metadata"]["namespace"] == namespace);
+        let mut directions = policies.flat_map(|it| items(&it["spec"]["policyTypes"]));
+        tenancy::is_tenant(tenant) || directions.any(|it| it == "Egress")
+    };
+    let backups = objects.list::<VolumeBackup>().iter();
+    let concerned = backups.filter_map(|backup| {
+        let url = backup["spec"]["destination"]["s3"]["url"].as_str()?;
+        limits_egress(text(&backup["metadata"]["namespace"]))
+            .then(|| Concerned::of(backup).with(url.to_owned()))
+    });
+    concerned.collect()
 }
 
 #[cfg(test)]
@@ -116,5 +145,33 @@ mod tests {
             pod("bank/unready", "False"),
         ];
         check(unready_pods, &stored, &["Pod shop/unready: claim data"]);
+    }
+
+    #[test]
+    fn only_s3_backups_of_namespaces_with_limited_egress_are_named() {
+        let backup = |name: &str, kind: &str| {
+            let destination = json!({kind: {"url": "https://s3.example.com/all"}});
+            let fields = json!({"spec": {"destination": destination}});
+            object("VolumeBackup", name, fields)
+        };
+        let policy = |name: &str, direction: &str| {
+            let fields = json!({"spec": {"policyTypes": [direction]}});
+            object("NetworkPolicy", name, fields)
+        };
+        let tenant = json!({"metadata": {"labels": {TENANT: "true"}}});
+        let stored = [
+            object("Namespace", "ann", tenant),
+            backup("ann/nightly", "s3"),
+            backup("ann/elsewhere", "sftp"),
+            policy("bank/closed", "Egress"),
+            backup("bank/nightly", "s3"),
+            policy("shop/closed", "Ingress"),
+            backup("shop/nightly", "s3"),
+        ];
+        let expected = [
+            "VolumeBackup ann/nightly: https://s3.example.com/all",
+            "VolumeBackup bank/nightly: https://s3.example.com/all",
+        ];
+        check(s3_backups_behind_policies, &stored, &expected);
     }
 }
