@@ -87,7 +87,10 @@ pub(super) async fn send(
 }
 
 /// As [`send`], with a few more attempts.
-pub(super) async fn send_patiently(output: &mut Box<dyn Output>, messages: &[&str]) -> Receipt {
+pub(super) async fn send_patiently(
+    output: &mut Box<dyn Output>,
+    messages: &[impl AsRef<str>],
+) -> Receipt {
     let mut outcome = send(output, messages).await;
     for _ in 0..10 {
         if outcome.is_err() {

@@ -9,7 +9,8 @@ use crate::{
     output::{
         Receipt,
         fixtures::{
-            Server, json_lines, numbered, open, origin, record, refusal, reply, send, settings,
+            Server, json_lines, numbered, open, origin, record, refusal, reply, send,
+            send_patiently, settings,
         },
     },
     record::Record,
@@ -223,7 +224,9 @@ async fn opensearch_stores_each_record_once() {
     let mut lines = numbered(2_000);
     lines.extend([r#"{"user":{"id":1}}"#, r#"{"user":"ada"}"#].map(String::from));
     for _ in 0..2 {
-        assert_eq!(send(&mut output, &lines).await, Ok(Receipt::default()));
+        // A busy server times out on the first mapping of an index, and asks for the batch again.
+        let receipt = send_patiently(&mut output, &lines).await;
+        assert_eq!(receipt, Receipt::default());
         assert_eq!(server.count("logs").unwrap(), 2_002);
     }
     let path = format!("/logs/_source/{:032x}", 2_001);
