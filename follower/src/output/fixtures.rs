@@ -91,8 +91,16 @@ pub(super) async fn send_patiently(
     output: &mut Box<dyn Output>,
     messages: &[impl AsRef<str>],
 ) -> Receipt {
-    let mut outcome = send(output, messages).await;
-    for _ in 0..10 {
+    match send(output, messages).await {
+        Ok(receipt) => receipt,
+        Err(_) => flush_patiently(output).await,
+    }
+}
+
+/// Sends what has been pushed, in up to ten attempts.
+pub(super) async fn flush_patiently(output: &mut Box<dyn Output>) -> Receipt {
+    let mut outcome = output.send().await;
+    for _ in 1..10 {
         if outcome.is_err() {
             outcome = output.send().await;
         }

@@ -9,8 +9,8 @@ use crate::{
     output::{
         Receipt,
         fixtures::{
-            Server, json_lines, numbered, open, origin, record, refusal, reply, send,
-            send_patiently, settings,
+            Server, flush_patiently, json_lines, numbered, open, origin, record, refusal, reply,
+            send, send_patiently, settings,
         },
     },
     record::Record,
@@ -224,7 +224,7 @@ async fn opensearch_stores_each_record_once() {
     let mut lines = numbered(2_000);
     lines.extend([r#"{"user":{"id":1}}"#, r#"{"user":"ada"}"#].map(String::from));
     for _ in 0..2 {
-        // A busy server times out on the first mapping of an index, and asks for the batch again.
+        // A busy server times out whenever a batch adds fields to an index, and asks for the batch again.
         let receipt = send_patiently(&mut output, &lines).await;
         assert_eq!(receipt, Receipt::default());
         assert_eq!(server.count("logs").unwrap(), 2_002);
@@ -238,7 +238,7 @@ async fn opensearch_stores_each_record_once() {
     output.send().await.unwrap_err();
     let opened = "/logs/_open?wait_for_active_shards=1";
     server.request("POST", opened, None).unwrap();
-    assert_eq!(output.send().await, Ok(Receipt::default()));
+    assert_eq!(flush_patiently(&mut output).await, Receipt::default());
     assert_eq!(server.count("logs").unwrap(), 2_003);
 
     // Programs use up the fields of an index, and then a pod has a new label.
@@ -251,9 +251,9 @@ async fn opensearch_stores_each_record_once() {
     for (number, line) in lines.iter().enumerate() {
         output.push(&record(&web, 6_000 + number, line));
     }
-    assert_eq!(output.send().await, Ok(Receipt::default()));
+    assert_eq!(flush_patiently(&mut output).await, Receipt::default());
     output.push(&record(&labelled, 7_000, "with a new label"));
-    let receipt = output.send().await.unwrap();
+    let receipt = flush_patiently(&mut output).await;
     assert!(receipt.reason.contains("Limit of total"), "{receipt:?}");
     assert_eq!((receipt.refused, server.count("logs").unwrap()), (0, 2_105));
 
@@ -263,7 +263,7 @@ async fn opensearch_stores_each_record_once() {
             time_ns: 0,
             ..record(&origin("web"), number, "old")
         });
-        assert_eq!(daily.send().await, Ok(Receipt::default()));
+        assert_eq!(flush_patiently(&mut daily).await, Receipt::default());
         let method = if change == "_close" { "POST" } else { "PUT" };
         if !change.is_empty() {
             let path = format!("/fairlead-1970.01.01/{change}");

@@ -35,6 +35,9 @@ impl Sink {
 
     pub(super) fn opensearch(cluster: &Cluster) -> Result<Self> {
         let host = cluster.netns(Host::Client)?;
+        // While the server is down, a client on this host could get its port, and connect to itself.
+        let port = ADDRESS.port().to_string();
+        host.sysctl("net.ipv4.ip_local_reserved_ports", &port)?;
         let folder = tempfile::tempdir()?;
         let server = OpenSearch::start(&host, ADDRESS, folder.path())?;
         // In a single shard, `_seq_no` is the order of arrival. A short translog is quick to replay.
