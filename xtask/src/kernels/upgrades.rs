@@ -18,9 +18,6 @@ use testbed::{Progress, Workspace};
 use self::site::Site;
 use crate::setup;
 
-/// At this rate, an upgrade of emulated machines lasts for more than 100,000 requests, even on a fast host.
-const REQUESTS_PER_SECOND: u32 = 200;
-
 type Step = fn(&Site) -> Result<()>;
 
 /// Each step starts from the state that the last one left.
@@ -47,9 +44,9 @@ pub(crate) struct Options {
     /// Run a script on a machine that is up: `a SCRIPT`. `router SCRIPT` has kubectl and netctl. `stop` removes the machines.
     #[arg(long, value_name = "ORDER", exclusive = true)]
     tell: Option<String>,
-    /// The requests per second during an upgrade.
-    #[arg(long, default_value_t = REQUESTS_PER_SECOND, value_parser = clap::value_parser!(u32).range(1..=3000))]
-    rate: u32,
+    /// The requests per second during an upgrade. By default, the rate follows the speed of the steps before it.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=3000))]
+    rate: Option<u32>,
     /// Use the programs as they were last built.
     #[arg(long)]
     no_build: bool,
@@ -94,7 +91,7 @@ pub(crate) fn check(workspace: &Workspace, progress: &Progress) -> Result<()> {
         keep: false,
         from_step: None,
         tell: None,
-        rate: REQUESTS_PER_SECOND,
+        rate: None,
         no_build: true,
     };
     run(&options, workspace, progress)
@@ -111,7 +108,7 @@ fn run_steps(site: &Site, first: usize, progress: &Progress) -> Result<()> {
 }
 
 fn tell(order: &str, workspace: &Workspace) -> Result<()> {
-    let site = || Site::open(workspace, REQUESTS_PER_SECOND);
+    let site = || Site::open(workspace, None);
     let said = match order.split_once(' ').unwrap_or((order, "")) {
         ("stop", _) => return site::stop(workspace),
         ("router", script) => site()?.on_router(script)?,

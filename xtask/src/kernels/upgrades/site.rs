@@ -7,6 +7,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
+use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use nix::sys::{signal::Signal, stat::Mode};
@@ -49,8 +50,10 @@ struct State {
 pub(super) struct Site {
     pub(super) router: NetNs,
     pub(super) workspace: Workspace,
-    /// The rate of the load during an upgrade.
-    pub(super) requests_per_second: u32,
+    /// The rate of the load during an upgrade, if the user chose one.
+    pub(super) requests_per_second: Option<u32>,
+    /// When this run's first step began.
+    pub(super) opened: Instant,
     state: State,
 }
 
@@ -206,7 +209,7 @@ fn qemu(machine: &str, workspace: &Workspace, folder: &Path) -> Result<Launch> {
 }
 
 impl Site {
-    pub(super) fn open(workspace: &Workspace, requests_per_second: u32) -> Result<Self> {
+    pub(super) fn open(workspace: &Workspace, requests_per_second: Option<u32>) -> Result<Self> {
         let state = fs::read(folder(workspace).join(STATE));
         let state = state.context("no machines are up: run `cargo xtask upgrades --keep`")?;
         let state: State = serde_json::from_slice(&state).context("understand the state")?;
@@ -214,6 +217,7 @@ impl Site {
             router: NetNs::open(&state.netns)?,
             workspace: workspace.clone(),
             requests_per_second,
+            opened: Instant::now(),
             state,
         })
     }

@@ -16,6 +16,9 @@ use super::upgrade::{Upgrade, steps};
 const REQUESTS: u64 = 100_000;
 /// The rate of [`Mixed`] before it is slowed.
 const MIXED_PER_SECOND: u32 = 3000;
+/// At the highest rate, an upgrade lasts for more than [`REQUESTS`] even on a fast host.
+const RATE_MAX: u32 = 200;
+const RATE_MIN: u32 = 20;
 
 pub(super) fn good(site: &Site) -> Result<()> {
     let version = releases::good();
@@ -28,7 +31,7 @@ pub(super) fn good(site: &Site) -> Result<()> {
         eprintln!(
             "The Upgrade has ended before {REQUESTS} requests, so the rest follow now. A higher --rate avoids that."
         );
-        send(site, REQUESTS - sent, io::empty())?;
+        send(site, RATE_MAX, REQUESTS - sent, io::empty())?;
     }
     check_version(site, &version)
 }
@@ -54,7 +57,7 @@ fn undisturbed(site: &Site, event: impl FnOnce() -> Result<()>) -> Result<u64> {
     ensure!(before.split(' ').count() == MACHINES.len(), "{before}");
     let (until, end) = UnixStream::pair()?;
     let sent = thread::scope(|scope| {
-        let load = scope.spawn(|| send(site, 0, until));
+        let load = scope.spawn(|| send(site, rate(site), 0, until));
         let outcome = event();
         drop(end);
         outcome.and(load.join().expect("the load does not panic"))
@@ -64,13 +67,22 @@ fn undisturbed(site: &Site, event: impl FnOnce() -> Result<()>) -> Result<u64> {
     Ok(sent)
 }
 
+/// The load runs in real time, so a fixed rate would take most of a slow host's processors from the Upgrade.
+/// An Upgrade lasts longer than the steps before it, and so this rate still sends [`REQUESTS`] during it.
+fn rate(site: &Site) -> u32 {
+    site.requests_per_second.unwrap_or_else(|| {
+        let rate = REQUESTS / site.opened.elapsed().as_secs().max(1);
+        u32::try_from(rate).map_or(RATE_MAX, |it| it.clamp(RATE_MIN, RATE_MAX))
+    })
+}
+
 /// The router spreads the connections over all machines, and retries no request.
-fn send(site: &Site, requests_min: u64, until: impl io::Read + Send) -> Result<u64> {
+fn send(site: &Site, rate: u32, requests_min: u64, until: impl io::Read + Send) -> Result<u64> {
     let load = Mixed {
         target: VIP,
         requests_min,
         session: Duration::from_hours(1),
-        slower: MIXED_PER_SECOND / site.requests_per_second,
+        slower: MIXED_PER_SECOND / rate,
         timeout: REQUEST_TIMEOUT,
     };
     let report = site.router.run(|| load.run(until, io::sink()))??;
