@@ -198,7 +198,7 @@ impl Part {
             Self::Benchmarks => "bench :!bench/*.md",
             Self::Kernels => {
                 "dataplane-ebpf node-agent/dataplane node-agent/runtime node-agent/shim node-agent/volumes \
-             xtask/src/kernels*"
+             xtask/src/kernels* :!xtask/src/kernels/upgrades* :!xtask/src/kernels/arm64*"
             }
             Self::Volumes => {
                 "control/controllers/src/storage* installer/src/disk* node-agent/volumes xtask/src/kernels/volumes* \
