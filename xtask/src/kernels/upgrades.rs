@@ -61,6 +61,7 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
     if !options.no_build {
         setup::ensure(workspace, progress)?;
         super::build_programs(workspace, progress)?;
+        releases::build(workspace, progress)?;
     }
     let names = STEPS.map(|(what, _)| what);
     let from = options.from_step.as_deref().unwrap_or_default();
@@ -82,11 +83,12 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
     outcome.and(site::stop(workspace))
 }
 
-/// Runs all steps. The programs must be built.
+/// Runs all steps. The debug programs must be built.
 ///
 /// # Errors
-/// A step fails.
+/// The machines' programs do not build, or a step fails.
 pub(crate) fn check(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    releases::build(workspace, progress)?;
     let options = Options {
         keep: false,
         from_step: None,

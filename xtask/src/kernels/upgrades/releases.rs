@@ -1,17 +1,30 @@
-//! Releases of the built programs under other version numbers, in the folder that the router serves.
+//! Releases of the programs under several version numbers, in the folder that the router serves.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
-use testbed::Workspace;
+use testbed::{Progress, Workspace};
 
 use super::site::ROUTER;
 use crate::cargo::run_to_end;
-use crate::dist::PROGRAMS;
+use crate::dist::{Architecture, PROGRAMS};
 
 /// The version of the built programs.
 pub(super) const BUILT: &str = env!("CARGO_PKG_VERSION");
+
+/// In a debug build, an idle leader takes more than half of an emulated processor. The lowest level of optimisation
+/// ends that, and compiles fastest.
+///
+/// [`PUBLISH`] replaces the version's text inside the programs. The optimiser turns a copy of so short a text into
+/// numbers in several instructions, so it stays off in the two crates that copy the version into their reports.
+const PROFILE: [&str; 5] = [
+    "--release",
+    "--config=profile.release.opt-level=1",
+    "--config=profile.release.lto='off'",
+    "--config=profile.release.package.fairlead-store.opt-level=0",
+    "--config=profile.release.package.fairlead-upgrade.opt-level=0",
+];
 
 /// Emulated processors check and copy each package several times, so the programs lose their symbols too.
 const PUBLISH: &str = r#"
@@ -26,7 +39,18 @@ const PUBLISH: &str = r#"
         esac
     done
     [ $VERSION = $BUILT ] || LC_ALL=C sed -i "s/$(echo $BUILT | sed 's/[.]/[.]/g')/$VERSION/g" programs/*
-    "$BINARIES/xtask" release --built --programs "$PWD/programs" --only apt --key test --url $URL --version $VERSION --output release"#;
+    "$XTASK" release --built --programs "$PWD/programs" --only apt --key test --url $URL --version $VERSION --output release"#;
+
+/// Compiles the programs that the machines install.
+pub(super) fn build(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    progress.step("build: optimised programs for the machines");
+    let mut build = Architecture::Amd64.build(workspace, &target(workspace));
+    run_to_end(build.args(PROFILE), "the optimised build")
+}
+
+fn target(workspace: &Workspace) -> PathBuf {
+    workspace.target().join("upgrades-build")
+}
 
 /// The release that follows the built one.
 pub(super) fn good() -> String {
@@ -66,7 +90,9 @@ fn publish(workspace: &Workspace, folder: &Path, version: &str, broken: &[&str])
     let mut shell = Command::new("sh");
     shell.args(["-ec", PUBLISH]).current_dir(folder);
     shell.env("GNUPGHOME", folder.join("keys"));
-    shell.env("BINARIES", workspace.binaries());
+    let programs = Architecture::Amd64.programs(&target(workspace), "release");
+    shell.env("BINARIES", programs);
+    shell.env("XTASK", workspace.binary("xtask")?);
     shell.env("PROGRAMS", PROGRAMS.join(" "));
     shell.env("BROKEN", broken.join(" "));
     shell.env("BUILT", BUILT).env("VERSION", version);

@@ -25,7 +25,7 @@ use crate::setup::server::{Debian, make_disk};
 
 pub(super) const MACHINES: [&str; 3] = ["a", "b", "c"];
 pub(super) const ROUTER: &str = "192.0.2.1";
-/// How long anything may take in real time. The programs are debug builds, and three emulated processors share this machine's.
+/// How long anything may take in real time. Three emulated processors share this machine's.
 pub(super) const TIMEOUT_S: u64 = 1800;
 /// The time between two looks at a condition. A look can take seconds of a machine's processor.
 const PAUSE_MS: u64 = 5000;
