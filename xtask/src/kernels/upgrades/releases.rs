@@ -14,7 +14,7 @@ use crate::dist::{Architecture, PROGRAMS};
 pub(super) const BUILT: &str = env!("CARGO_PKG_VERSION");
 
 /// In a debug build, an idle leader takes more than half of an emulated processor. The lowest level of optimisation
-/// ends that, and compiles fastest.
+/// is used because it compiles fastest.
 ///
 /// [`PUBLISH`] replaces the version's text inside the programs. The optimiser turns a copy of so short a text into
 /// numbers in several instructions, so it stays off in the two crates that copy the version into their reports.

@@ -16,7 +16,6 @@ use super::upgrade::{Upgrade, steps};
 const REQUESTS: u64 = 100_000;
 /// The rate of [`Mixed`] before it is slowed.
 const MIXED_PER_SECOND: u32 = 3000;
-/// At the highest rate, an upgrade lasts for more than [`REQUESTS`] even on a fast host.
 const RATE_MAX: u32 = 200;
 const RATE_MIN: u32 = 20;
 
@@ -31,7 +30,8 @@ pub(super) fn good(site: &Site) -> Result<()> {
         eprintln!(
             "The Upgrade has ended before {REQUESTS} requests, so the rest follow now. A higher --rate avoids that."
         );
-        send(site, RATE_MAX, REQUESTS - sent, io::empty())?;
+        let rate = site.requests_per_second.unwrap_or(RATE_MAX);
+        send(site, rate, REQUESTS - sent, io::empty())?;
     }
     check_version(site, &version)
 }
@@ -68,7 +68,7 @@ fn undisturbed(site: &Site, event: impl FnOnce() -> Result<()>) -> Result<u64> {
 }
 
 /// The load runs in real time, so a fixed rate would take most of a slow host's processors from the Upgrade.
-/// An Upgrade lasts longer than the steps before it, and so this rate still sends [`REQUESTS`] during it.
+/// This rate sends [`REQUESTS`] in the time that the earlier steps took.
 fn rate(site: &Site) -> u32 {
     site.requests_per_second.unwrap_or_else(|| {
         let rate = REQUESTS / site.opened.elapsed().as_secs().max(1);
